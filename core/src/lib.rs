@@ -35,6 +35,8 @@ pub mod change;
 pub mod checkpoint;
 pub mod clock;
 #[doc(hidden)]
+pub mod collect;
+#[doc(hidden)]
 pub mod compat;
 #[doc(hidden)]
 pub mod control;

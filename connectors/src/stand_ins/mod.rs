@@ -13,6 +13,7 @@ use std::time::Duration;
 use gear_core::api::{Driver, Owned};
 use gear_core::capture::{self, Capture};
 use gear_core::checkpoint::recovery::left_behind;
+use gear_core::collect::CollectMap;
 use gear_core::dsl::{Job, Replacer, SinkStandIn, SourceStandIn};
 use gear_core::escape::one_line;
 use gear_core::limits::KEY_GROUPS_DEFAULT;
@@ -125,7 +126,7 @@ impl Replacing {
     /// The type of the records of each source and sink.
     #[must_use]
     pub fn types(&self) -> BTreeMap<String, ErasedType> {
-        self.types.borrow().iter().cloned().collect()
+        self.types.borrow().iter().cloned().collect_map()
     }
 
     /// Makes sure that the stand-ins fit these versions of a job, and that they need no server

@@ -10,6 +10,7 @@ use super::outcome::Outcome;
 use crate::checkpoint::coordinator::{Collected, Config, Coordinator, Ending, Step};
 use crate::checkpoint::plan::AppPlan;
 use crate::checkpoint::record::{AttemptRecord, Closed, EpochRecord, Record, TaskKey};
+use crate::collect::CollectMap;
 use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::id::Token;
@@ -99,7 +100,7 @@ impl<F: Faults> AppMaster<F> {
         }
         self.replays.drop_with(collected.epoch, &mut aside);
         let parts = collected.tasks.iter().map(|(task, part)| (self.plan.folder(*task), part));
-        let parts: BTreeMap<_, _> = parts.collect();
+        let parts = parts.collect_map();
         run.retention.forget_deleted(&mut aside, run.attempt, &parts);
         let mut output = BTreeMap::new();
         let tasks = collected.tasks.into_iter().map(|(task, mut snapshot)| {
@@ -112,7 +113,7 @@ impl<F: Faults> AppMaster<F> {
             }
             (key, snapshot)
         });
-        let tasks = tasks.collect();
+        let tasks = tasks.collect_map();
         let record = Record::Epoch(EpochRecord {
             term: self.log.term(),
             epoch: collected.epoch,

@@ -5,6 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
+use crate::collect::CollectMap;
 use crate::control::Address;
 use crate::id::{ExecutorId, TaskId};
 use crate::time::{Duration, Time};
@@ -199,7 +200,7 @@ impl Fleet {
 
     /// The addresses of all executors whose links are up.
     pub(super) fn addresses(&self) -> BTreeMap<ExecutorId, Address> {
-        self.up.iter().map(|(executor, up)| (*executor, up.address.clone())).collect()
+        self.up.iter().map(|(executor, up)| (*executor, up.address.clone())).collect_map()
     }
 }
 

@@ -34,6 +34,7 @@ use crate::checkpoint::log::{Log, LogError, LogEvent};
 use crate::checkpoint::record::{EpochRecord, Record, TaskKey, object_name};
 use crate::checkpoint::recovery::{self, Choice};
 use crate::checkpoint::retention::Retention;
+use crate::collect::CollectMap;
 use crate::control::FoundEpoch;
 use crate::effect::Effect;
 use crate::fault::{Faults, NoFaults, Rare};
@@ -171,7 +172,7 @@ impl<F: Faults> AppMaster<F> {
         assert_eq!(uids.len(), plan.processors.len(), "a name means one processor");
         let (placement, fleet, regions) = match &plan.placement {
             Placement::Fixed(places) => {
-                let placement: BTreeMap<_, _> = places.iter().copied().collect();
+                let placement = places.iter().copied().collect_map();
                 assert_eq!(placement.len(), places.len(), "a task has one place");
                 assert!(
                     tasks.len() == placement.len()

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use super::master::{notice, send};
 use super::tasks::Tasks;
 use crate::checkpoint::plan::AppPlan;
+use crate::collect::CollectMap;
 use crate::dag::graph::upstream;
 use crate::effect::Effect;
 use crate::id::{AppTerm, ExecutorId, ProcessorId, TaskId};
@@ -112,7 +113,7 @@ impl Paces {
             }
         }
         let standings = reports.values().flat_map(|report| &report.sources);
-        let standings: BTreeMap<_, _> = standings.map(|(task, _, it)| (*task, it)).collect();
+        let standings = standings.map(|(task, _, it)| (*task, it)).collect_map();
         let takes_part = |task: &TaskId| {
             let is_heard = |executor| !self.exempt.contains(executor);
             tasks.attempts.contains_key(task) && tasks.placement.get(task).is_some_and(is_heard)

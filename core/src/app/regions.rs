@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::backoff::Backoff;
+use crate::collect::CollectMap;
 use crate::id::{Epoch, TaskId};
 use crate::limits::{BUSY_MAX, FORGOTTEN_AFTER, RESTARTS_MAX};
 use crate::progress::Reached;
@@ -239,7 +240,7 @@ pub(super) fn regions(
     channels: &[(TaskId, TaskId)],
 ) -> Vec<Region> {
     let mut neighbours: BTreeMap<TaskId, Vec<TaskId>> =
-        tasks.map(|task| (task, Vec::new())).collect();
+        tasks.map(|task| (task, Vec::new())).collect_map();
     for (one, other) in channels {
         for (task, neighbour) in [(one, other), (other, one)] {
             let known = neighbours.get_mut(task).expect("a channel joins tasks of the app");

@@ -26,6 +26,7 @@ use crate::checkpoint::coordinator::Config;
 use crate::checkpoint::history::History;
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::{EpochRecord, TaskKey};
+use crate::collect::CollectMap;
 use crate::control::AppSpec;
 use crate::dag::graph::add_connected;
 use crate::dag::{Edge, Graph, Partitioner};
@@ -473,7 +474,7 @@ impl Change {
             }
         }
         let kept = app.tasks.attempts.iter().filter(|(task, _)| going_on.contains(&task.processor));
-        kept.map(|(task, attempt)| (*task, *attempt)).collect()
+        kept.map(|(task, attempt)| (*task, *attempt)).collect_map()
     }
 
     /// The old tasks stay, and continue if they pause.
@@ -518,7 +519,7 @@ pub fn changed_parallelism(
         asked.iter().any(|(uid, tasks)| *uid == key.uid && *tasks != key.parallelism)
     };
     let keys = record.tasks.keys().filter(|key| key.index == 0).filter(is_changed);
-    keys.map(|key| (key.uid.clone(), key.parallelism)).collect()
+    keys.map(|key| (key.uid.clone(), key.parallelism)).collect_map()
 }
 
 /// The version of records with other numbers of tasks than this program asks for: those in `asked`,

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use super::master::{AppMaster, Layout, notice};
 use super::outcome::Outcome;
 use super::regions::State;
+use crate::collect::CollectMap;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, TaskId};
@@ -118,7 +119,7 @@ impl<F: Faults> AppMaster<F> {
         // A task of an earlier attempt was left behind when its region was rolled back.
         let attempt = ours.iter().map(|(_, report)| report.attempt).max()?;
         let ours = ours.into_iter().filter(|(_, report)| report.attempt == attempt);
-        let found: Found<'_> = ours.map(|place| (place.1.task, place)).collect();
+        let found: Found<'_> = ours.map(|place| (place.1.task, place)).collect_map();
         if F::has(Fault::TakeOverWithoutReports) {
             return Some(found);
         }

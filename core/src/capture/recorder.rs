@@ -10,6 +10,7 @@ use crate::api::source::{Advance, Partition, SourceContext, grows};
 use crate::checkpoint::plan::AppPlan;
 use crate::checkpoint::record::{EpochRecord, Record};
 use crate::checkpoint::recovery::{RecoveryError, deploy};
+use crate::collect::CollectMap;
 use crate::dsl::{Job, SourceInfo};
 use crate::flow::logic::source::{as_given, change_as_given};
 use crate::flow::state::SourceState;
@@ -272,8 +273,12 @@ impl Recorder {
             job: self.job,
             wall,
             record: epoch.map(|epoch| Record::Epoch(epoch).encode().into()),
-            objects: self.objects.into_iter().map(|(name, bytes)| (name, bytes.into())).collect(),
-            inputs: self.sources.into_iter().map(|(name, it)| (name, it.recording)).collect(),
+            objects: self
+                .objects
+                .into_iter()
+                .map(|(name, bytes)| (name, bytes.into()))
+                .collect_map(),
+            inputs: self.sources.into_iter().map(|(name, it)| (name, it.recording)).collect_map(),
         }
     }
 }

@@ -11,6 +11,7 @@ use super::{ChangeRequest, Refusal};
 use crate::checkpoint::EpochRecord;
 use crate::checkpoint::history::History;
 use crate::checkpoint::recovery::{LeftBehind, left_behind};
+use crate::collect::CollectMap;
 use crate::compat::{JobArguments, Reason};
 use crate::control::{AppOutcome, AppSpec};
 use crate::dag::part::has_same_streams;
@@ -213,7 +214,7 @@ impl Facts {
             return Ok(Replaces::Whole);
         }
         let tasks = graph.processors.iter().map(|it| (it.uid.clone(), it.parallelism));
-        Ok(Replaces::Tasks(tasks.collect()))
+        Ok(Replaces::Tasks(tasks.collect_map()))
     }
 
     /// What a scale does that changes no number of tasks.

@@ -11,6 +11,7 @@ use alloc::string::{String, ToString};
 
 use serde::{Deserialize, Serialize};
 
+use crate::collect::CollectMap;
 use crate::id::Epoch;
 
 /// The objects of the quarantine as of an epoch.
@@ -94,7 +95,7 @@ impl QuarantineIndex {
                 first.get(by.as_str()).map_or(to, |first| Epoch(first.0.saturating_sub(1)));
             Some((by.clone(), to.min(before)))
         });
-        up_to.collect()
+        up_to.collect_map()
     }
 
     /// Forgets when the objects of an attempt left, up to an epoch. It only keeps that none of them

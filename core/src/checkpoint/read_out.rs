@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use crate::checkpoint::plan::{AppPlan, ProcessorPlan};
 use crate::checkpoint::record::EpochRecord;
+use crate::collect::CollectMap;
 use crate::dag::{Partitioner, TABLE_INPUT};
 use crate::id::{ProcessorId, TaskId};
 use crate::message::TaskDeployment;
@@ -47,7 +48,7 @@ pub(crate) fn end_finished_tasks(
 /// Whether the input of each task had ended, by processor.
 fn ended_inputs(plan: &AppPlan, record: &EpochRecord) -> BTreeMap<ProcessorId, Vec<bool>> {
     let sources = plan.processors.iter().filter(|processor| processor.source);
-    let mut ended: BTreeMap<_, _> = sources.map(|it| (it.id, were_read(it, record))).collect();
+    let mut ended = sources.map(|it| (it.id, were_read(it, record))).collect_map();
     // Each of the others follows those that feed it.
     loop {
         let feeds = |id: ProcessorId| plan.edges.iter().filter(move |edge| edge.to == id);

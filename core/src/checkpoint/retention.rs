@@ -13,6 +13,7 @@ use super::quarantine::QuarantineIndex;
 use super::record::{EpochRecord, object_name};
 use super::requests::{Patience, Requests};
 use crate::api::sink::ObjectRef;
+use crate::collect::CollectMap;
 use crate::effect::Effect;
 pub use crate::flow::state::lsm::{is_sst_file, is_sst_file as is_part};
 use crate::id::{AppTerm, Attempt, Epoch, LogNumber, Token};
@@ -119,7 +120,7 @@ impl Retention {
             recovered,
             live: BTreeMap::new(),
             requests: Requests::new(1),
-            kept: kept.collect(),
+            kept: kept.collect_map(),
             stale: history.stale.iter().copied().chain(later).collect(),
             suspects: BTreeSet::new(),
             doomed: VecDeque::new(),
@@ -288,7 +289,7 @@ impl Retention {
             }
             (Purpose::ListQuarantine(committed), StoreReply::Names(names)) => {
                 let emptied = self.aside.emptied(names.iter().map(String::as_str)).into_iter();
-                self.emptied = emptied.map(|(by, up_to)| (by, up_to.min(committed))).collect();
+                self.emptied = emptied.map(|(by, up_to)| (by, up_to.min(committed))).collect_map();
                 let orphans = names.iter().filter(|name| self.is_quarantine_orphan(name)).cloned();
                 let orphans: Vec<String> = orphans.collect();
                 self.note_orphans(orphans);

@@ -5,6 +5,7 @@ use alloc::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Lattice;
+use crate::collect::CollectMap;
 
 /// Joined key by key. Removed keys stay removed. Each number is given to only one thing, so no
 /// stamp is needed to distinguish a removed key from a later insertion. Removed numbers are stored
@@ -106,7 +107,7 @@ impl<V: Clone> Numbered<V> {
     #[must_use]
     pub fn only(&self, keeps: impl Fn(u64) -> bool) -> Self {
         let live = self.live.iter().filter(|(key, _)| keeps(**key));
-        let live = live.map(|(key, value)| (*key, value.clone())).collect();
+        let live = live.map(|(key, value)| (*key, value.clone())).collect_map();
         Self { live, gone: BTreeMap::new() }
     }
 

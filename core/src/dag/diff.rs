@@ -8,6 +8,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::graph::{Edge, Graph, Kind, Partitioner, Port, Processor};
+use crate::collect::CollectMap;
 
 /// The changes that turn one graph into another. Lists are sorted by uid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,7 +107,7 @@ pub fn diff(old: &Graph, new: &Graph) -> GraphDiff {
 }
 
 fn by_uid(graph: &Graph) -> BTreeMap<&str, &Processor> {
-    graph.processors.iter().map(|processor| (processor.uid.as_str(), processor)).collect()
+    graph.processors.iter().map(|processor| (processor.uid.as_str(), processor)).collect_map()
 }
 
 fn differ<T: Clone + PartialEq>(was: &T, is: &T) -> Option<(T, T)> {

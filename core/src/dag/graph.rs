@@ -9,6 +9,7 @@ use core::ops::Range;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::collect::CollectMap;
 use crate::id::{ChannelId, ProcessorId, TaskId};
 
 /// A job's graph. Processors and edges are identified by their places in the lists.
@@ -300,7 +301,7 @@ impl Graph {
     fn order_without(&self, skipped: &BTreeSet<ProcessorId>) -> Result<Vec<ProcessorId>, Cycle> {
         let known = |id| self.processor(id).is_some() && !skipped.contains(&id);
         let mut waits_for: BTreeMap<ProcessorId, usize> =
-            self.with_ids().filter(|(id, _)| known(*id)).map(|(id, _)| (id, 0)).collect();
+            self.with_ids().filter(|(id, _)| known(*id)).map(|(id, _)| (id, 0)).collect_map();
         let mut readers: BTreeMap<ProcessorId, Vec<ProcessorId>> = BTreeMap::new();
         for edge in self.edges.iter().filter(|edge| known(edge.from) && known(edge.to)) {
             readers.entry(edge.from).or_default().push(edge.to);

@@ -10,6 +10,7 @@ use core::sync::atomic::Ordering;
 
 use crate::api::operator::StateScope;
 use crate::api::record::{Record, type_name};
+use crate::collect::CollectMap;
 use crate::dag::{Edge, Graph, GraphWarning, Kind, Partitioner, Port, Processor, TABLE_INPUT};
 use crate::dsl::app::{RecordType, SinkInfo, SourceInfo};
 pub use crate::dsl::error::JobError;
@@ -577,7 +578,7 @@ impl Builder {
     pub(crate) fn final_states(&self) -> BTreeMap<ProcessorId, StateScope> {
         let is_used = |(id, _): &&(ProcessorId, StateScope)| self.slots[id.0 as usize].is_some();
         let used = self.states.iter().filter(is_used);
-        used.map(|(id, scope)| (self.final_number(*id), *scope)).collect()
+        used.map(|(id, scope)| (self.final_number(*id), *scope)).collect_map()
     }
 
     /// The final number of a processor, after some of them were left out. For one of these, it is a

@@ -10,6 +10,7 @@ use crate::api::key::Key;
 use crate::api::process::{ProcessContext, States, ValueState};
 use crate::api::record::{Owned, Record};
 use crate::api::table::{Rows, TableProcess, WithTable};
+use crate::collect::CollectMap;
 use crate::dag::{Partitioner, Port};
 use crate::dsl::builder::{Builder, Connect, Draft, JobError, Upstream};
 use crate::dsl::chain::{Flow, Processed};
@@ -328,7 +329,7 @@ impl Builder {
     /// waiting operator might hold it back, and other operators would suffer from its pauses.
     pub(crate) fn prepare_tables(&mut self) {
         let tables: BTreeMap<usize, bool> =
-            self.tables.values().map(|it| (it.node, it.waits)).collect();
+            self.tables.values().map(|it| (it.node, it.waits)).collect_map();
         let before: BTreeSet<usize> = tables.keys().flat_map(|it| self.and_before(*it)).collect();
         let sources: Vec<_> =
             self.sources.iter().map(|it| (it.name.clone(), it.processor)).collect();

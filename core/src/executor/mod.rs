@@ -25,6 +25,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use self::time_slices::{Parked, SlowStep};
+use crate::collect::CollectMap;
 use crate::dag::Graph;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, NoFaults};
@@ -251,7 +252,7 @@ impl<F: Faults> Executor<F> {
             let info = there.task.info();
             (info.task, TaskFigures::new(info.uid.clone(), there.attempt, figures, connector))
         });
-        figures.collect()
+        figures.collect_map()
     }
 
     /// Its tasks, in the order of [`Self::figures`].
@@ -473,7 +474,7 @@ impl<F: Faults> Executor<F> {
             return self.stop(*task, attempt, OTHER_GRAPH.into(), fx);
         }
         let placed = deployment.placement.iter();
-        let placed: BTreeMap<_, _> = placed.map(|(task, at)| (*task, (*at, attempt))).collect();
+        let placed = placed.map(|(task, at)| (*task, (*at, attempt))).collect_map();
         // The old tasks may hold much state, which takes long to drop.
         world.guard.turn_of(deployment.placement.first().map(|(task, _)| *task));
         let is_first = self.take_shape(attempt);
@@ -531,8 +532,8 @@ impl<F: Faults> Executor<F> {
         drop(prepared);
         world.guard.turn_of(None);
         let order = self.program.graph.topological_order().expect("the graph was validated");
-        let rank: BTreeMap<_, _> =
-            order.into_iter().enumerate().map(|(rank, processor)| (processor, rank)).collect();
+        let rank =
+            order.into_iter().enumerate().map(|(rank, processor)| (processor, rank)).collect_map();
         self.tasks.sort_by_key(|there| {
             let task = there.task.id();
             (core::cmp::Reverse(rank.get(&task.processor).copied()), task)

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use super::wiring::{input_channels, outputs, store_prefix};
 use super::{Deployed, Executor, Program};
+use crate::collect::CollectMap;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::id::{AppTerm, Attempt, ExecutorId, TaskId};
@@ -55,7 +56,7 @@ impl<F: Faults> Executor<F> {
             there.task.pauses_at(epoch)
         };
         let kept = self.tasks.extract_if(.., goes_on);
-        kept.map(|there| (there.task.id(), there)).collect()
+        kept.map(|there| (there.task.id(), there)).collect_map()
     }
 
     /// Gives the processors the numbers of tasks that were announced for this attempt, or else

@@ -9,6 +9,7 @@ use super::Program;
 use super::wiring::task_parts;
 use crate::api::files::NoFiles;
 use crate::api::sink::IoQueue;
+use crate::collect::CollectMap;
 use crate::dag::Kind;
 use crate::flow::logic::{Cx, Logic, SnapshotOrder};
 use crate::flow::state::{SnapshotReader, SnapshotWriter};
@@ -25,7 +26,7 @@ impl Program {
         let processors = alone.graph.with_ids();
         let states =
             processors.filter_map(|(id, it)| Some((it.uid.clone(), alone.empty_snapshot(id)?)));
-        states.collect()
+        states.collect_map()
     }
 
     /// Why operators cannot read what another version has saved, by processor. `saved` are the
@@ -37,7 +38,7 @@ impl Program {
             let reason = alone.read(alone.graph.find(uid)?, object).err()?;
             Some((uid.clone(), reason))
         };
-        saved.iter().filter_map(misfit).collect()
+        saved.iter().filter_map(misfit).collect_map()
     }
 
     /// The same program with one task of each processor, which has all key groups.

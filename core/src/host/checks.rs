@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 
 use super::process::ProcessEffect;
 use super::sockets::{Heard, Sockets, write_effect};
+use crate::collect::CollectMap;
 use crate::control::health::{CHECK_TIMEOUT, brief};
 use crate::control::{Address, HealthMessage, Peer};
 use crate::id::{ConnectionId, NodeId, Token};
@@ -85,8 +86,8 @@ impl Checks {
             number,
             ends: now + CHECK_TIMEOUT,
             store: store.then(|| Err(NO_ANSWER.into())),
-            connections: peers.iter().map(dial).collect(),
-            peers: peers.into_keys().map(|node| (node, Err(NO_ANSWER.into()))).collect(),
+            connections: peers.iter().map(dial).collect_map(),
+            peers: peers.into_keys().map(|node| (node, Err(NO_ANSWER.into()))).collect_map(),
             asked,
         });
     }

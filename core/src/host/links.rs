@@ -11,6 +11,7 @@ use super::figures::{AuditFigures, LinkFigures};
 use super::process::ProcessEffect;
 use super::sockets::{End, Local, Sockets};
 use crate::backoff::Backoff;
+use crate::collect::CollectMap;
 use crate::control::health::Target;
 use crate::control::{Address, Complaint, ControlMessage, Peer, Role};
 use crate::id::{AppId, ConnectionId, ExecutorId};
@@ -129,7 +130,7 @@ impl<F: Faults> Links<F> {
             let (bytes_in, bytes_out) = (linked.bytes_in, linked.bytes_out);
             (*peer, LinkFigures { reconnects, bytes_out, bytes_in, audit })
         });
-        figures.collect()
+        figures.collect_map()
     }
 
     /// True if all peers are connected, and know this version of the protocol.

@@ -10,6 +10,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::collect::CollectMap;
 use crate::control::Address;
 use crate::fault::{Fault, Faults};
 use crate::id::NodeId;
@@ -154,7 +155,7 @@ fn choose(me: &Candidate, heard: &[Heard]) -> Step {
     // counts until one is suspected.
     let is_alone = |it: &&Heard| ready().filter(|other| other.listen == it.listen).count() == 1;
     let ready = ready().filter(is_alone).map(|it| (it.node, it.listen.clone()));
-    let ready: BTreeMap<_, _> = ready.collect();
+    let ready = ready.collect_map();
     let wanted = me.masters as usize - 1;
     if ready.len() < wanted {
         let reason = format!(
@@ -167,7 +168,7 @@ fn choose(me: &Candidate, heard: &[Heard]) -> Step {
         );
         return Step::Wait(reason);
     }
-    let mut voters: BTreeMap<_, _> = ready.into_iter().take(wanted).collect();
+    let mut voters = ready.into_iter().take(wanted).collect_map();
     voters.insert(me.node, me.listen.clone());
     Step::Store(Membership { cluster: me.new_cluster, voters })
 }

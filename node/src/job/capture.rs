@@ -16,6 +16,7 @@ use gear_core::capture::{Capture, FILE, Recorder, Stop};
 use gear_core::checkpoint::history::settle;
 use gear_core::checkpoint::record::{EpochRecord, Identity, Record, object_name};
 use gear_core::checkpoint::savepoint::RECORD;
+use gear_core::collect::CollectMap;
 use gear_core::dsl::Job;
 use gear_core::effect::{StoreReply, StoreRequest};
 use gear_core::time::{Duration, WallTime};
@@ -25,6 +26,7 @@ use url::Url;
 
 use crate::job::command::Result;
 use crate::job::commit_log::{self, ask};
+use crate::job::drivers::erased;
 use crate::job::drivers::store::{CheckpointStore, local, local_runtime};
 use crate::job::embedded::{self, now, wall};
 use crate::job::options::{RuntimeOptions, parse_bytes, parse_duration};
@@ -128,7 +130,7 @@ impl CaptureOptions {
 
     fn capture(&self, from: &str, job: &Job, options: &RuntimeOptions) -> Result<(Capture, Stop)> {
         let store = open(from)?;
-        let saved = local_runtime()?.block_on(self.read_state(&*store))?;
+        let saved = erased::block_on(&local_runtime()?, self.read_state(&*store))?;
         let mut files = drivers::files(&Registry::of(job));
         let plan = embedded::plan(job, Identity::default(), options, &mut files)?;
         let cx = &mut SourceContext { now: now(), wall: wall(), files: &mut files };
@@ -158,7 +160,7 @@ impl CaptureOptions {
             let Some((record, epoch)) = last_epoch(store).await? else {
                 return Ok(Saved::default());
             };
-            let named: BTreeMap<_, _> = epoch.state_objects().map(|it| (&it.name, it)).collect();
+            let named = epoch.state_objects().map(|it| (&it.name, it)).collect_map();
             let bytes = named.values().fold(0, |sum, it| it.len.saturating_add(sum));
             if bytes > self.capture_state {
                 let bytes = HumanBytes(bytes);

@@ -9,6 +9,7 @@ use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, V
 use gear_connectors::driver::Registry;
 use gear_connectors::os::is_unread;
 use gear_core::app::{AppPlan, Placement};
+use gear_core::collect::CollectMap;
 use gear_core::control::ExecutorRange;
 use gear_core::dag::{explain_dot, explain_text, fit_to_range, scale};
 use gear_core::dsl::{App, Job, Settings};
@@ -292,7 +293,7 @@ impl<'a> ParsedCommand<'a> {
             ("--on-bad-record", on_bad_record.to_possible_value()),
         ];
         let named = values.into_iter().filter_map(|(option, value)| Some((option, value?)));
-        named.map(|(option, value)| (option.to_owned(), value.get_name().to_owned())).collect()
+        named.map(|(option, value)| (option.to_owned(), value.get_name().to_owned())).collect_map()
     }
 
     /// How executors run the job.

@@ -7,6 +7,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gear_core::checkpoint::history::Records;
 use gear_core::checkpoint::record::{FOLDER, Record, number_of};
 use gear_core::checkpoint::{Log, LogError, LogEvent};
+use gear_core::collect::CollectMap;
 use gear_core::effect::{Effect, StoreReply, StoreRequest};
 use gear_core::id::LogNumber;
 use gear_core::time::{Time, WallTime};
@@ -34,7 +35,7 @@ pub(crate) async fn records(store: &dyn ObjectStore) -> Result<Records, String> 
     let numbered = names.into_iter().filter_map(|name| Some((number_of(&name)?, name)));
     let reads: Vec<_> = numbered.map(|(number, name)| read(store, number, name)).collect();
     let records: Vec<Records> = stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await?;
-    Ok(records.into_iter().flatten().collect())
+    Ok(records.into_iter().flatten().collect_map())
 }
 
 /// The record with this number and name; nothing if it does not exist.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use gear_core::api::source::{ARRIVALS, WHOLE_SOURCE, growing, grows};
+use gear_core::collect::CollectMap;
 use gear_core::message::Partition;
 
 use super::split::Split;
@@ -302,7 +303,7 @@ fn saved_followers(known: &DiscoveredFiles) -> BTreeMap<u64, WasRead> {
         let Follower { file, len } = *follower;
         (follower_of(*log), WasRead { len: file, offset: len, is_coded: false, tail: 0 })
     };
-    unsure.map(entry).collect()
+    unsure.map(entry).collect_map()
 }
 
 /// Removes the follower of a log that a restored position has, and returns it.

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gear_core::collect::CollectMap;
 use gear_core::message::Partition;
 
 use super::part::Part;
@@ -85,7 +86,7 @@ fn add_begun(known: &mut DiscoveredFiles, begun: &[u64], read: &BTreeSet<u64>) {
     // The file systems can have had other numbers when the files were listed. All files have to
     // have the same ones, because they are recognised together.
     let number = |file: &u64| Some((file_system(*file), file_system(listed(*file)?)));
-    let numbers: BTreeMap<u64, u64> = read.iter().filter_map(number).collect();
+    let numbers: BTreeMap<u64, u64> = read.iter().filter_map(number).collect_map();
     let other = known.identities.keys().next().map_or(0, |file| file_system(*file));
     let new: Vec<u64> = begun.iter().copied().filter(|file| listed(*file).is_none()).collect();
     for file in new {

@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use gear_core::api::FileInfo;
+use gear_core::collect::CollectMap;
 use gear_core::effect::{IoError, IoErrorKind};
 
 use super::once::is_stdin;
@@ -179,7 +180,7 @@ impl<'a> Found<'a> {
             output_folders::folders().into_iter().filter_map(|it| fs::canonicalize(it).ok());
         let outputs = outputs.filter(|folder| !named.starts_with(folder)).collect();
         // What the pattern names itself is read, whatever it is.
-        let own = literal.ancestors().map(|folder| (folder.to_owned(), false)).collect();
+        let own = literal.ancestors().map(|folder| (folder.to_owned(), false)).collect_map();
         Self { pattern, files_max, paths: Vec::new(), has_match: false, outputs, own }
     }
 

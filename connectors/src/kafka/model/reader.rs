@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use gear_core::api::driver::{Client, Driver};
+use gear_core::collect::CollectMap;
 
 use super::{ModelCluster, State, unreachable};
 use crate::kafka::error::KafkaError;
@@ -199,7 +200,7 @@ impl ModelConsumer {
         let id = |topic: &String| Some((topic.clone(), state.topics.get(topic)?.id.to_string()));
         let mut batch = Batch::default();
         batch.clear(self.round);
-        batch.set_topic_ids(topics.filter_map(id).collect());
+        batch.set_topic_ids(topics.filter_map(id).collect_map());
         Some(batch)
     }
 

@@ -18,6 +18,7 @@ use alloc::vec::Vec;
 
 use super::pace::Pace;
 use crate::api::sink::ObjectRef;
+use crate::collect::CollectMap;
 use crate::id::{Epoch, TaskId};
 use crate::limits::{EPOCH_INTERVAL_DEFAULT, EPOCHS_UNCOMMITTED_MAX, LAST_EPOCH_WAIT};
 use crate::message::{EpochStart, TaskSnapshot};
@@ -177,7 +178,7 @@ impl Coordinator {
     pub fn new(config: Config) -> Self {
         assert!(!config.tasks.is_empty(), "an app has tasks");
         let member = |(task, source)| (task, Member { source, finished: None });
-        let tasks: BTreeMap<_, _> = config.tasks.into_iter().map(member).collect();
+        let tasks = config.tasks.into_iter().map(member).collect_map();
         assert!(config.sinks.iter().all(|sink| tasks.contains_key(sink)));
         let mut sinks = Sinks::default();
         sinks.add(config.sinks, Epoch(0));
@@ -584,7 +585,8 @@ impl Coordinator {
             Some((after, last)) if *after < epoch => last.clone(),
             _ => flight.snapshots[task].clone(),
         };
-        let tasks = self.tasks.iter().map(|(task, member)| (*task, part(task, member))).collect();
+        let tasks =
+            self.tasks.iter().map(|(task, member)| (*task, part(task, member))).collect_map();
         let finished = self.is_final(epoch);
         let sinks_committed = match self.sinks.lowest_epoch() {
             Some(acknowledged) => self.sinks_before.max(acknowledged),

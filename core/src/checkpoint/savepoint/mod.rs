@@ -7,7 +7,7 @@
 
 pub mod of_ended_app;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -16,6 +16,7 @@ use super::record::{EpochRecord, Record};
 use super::requests::{Patience, Requests};
 use super::retention::QUARANTINE;
 use crate::api::sink::ObjectRef;
+use crate::collect::CollectMap;
 use crate::effect::Effect;
 use crate::id::{Epoch, Token};
 use crate::request::{StoreReply, StoreRequest};
@@ -150,7 +151,7 @@ impl Copier {
         objects: impl Iterator<Item = &'a ObjectRef>,
         out: &mut Vec<Effect>,
     ) -> bool {
-        let distinct: BTreeMap<_, _> = objects.map(written).collect();
+        let distinct = objects.map(written).collect_map();
         self.left = distinct.into_iter().map(|(name, it)| (name.to_string(), Some(it))).collect();
         self.continue_copy(out)
     }
@@ -412,7 +413,7 @@ impl Making {
                     task.quarantine.retain(|object| names.contains(&object.name));
                 }
                 let quarantine = record.tasks.values().flat_map(|task| &task.quarantine);
-                let named: BTreeMap<_, _> = quarantine.map(written).collect();
+                let named = quarantine.map(written).collect_map();
                 let held = names.iter().map(|name| (name.clone(), named.get(&**name).copied()));
                 self.copier.left.extend(held);
                 if self.copier.continue_copy(out) {

@@ -11,6 +11,7 @@ use super::snapshot::{
 use crate::api::Key;
 use crate::api::record::type_name;
 use crate::api::state::State;
+use crate::collect::CollectMap;
 
 /// The sections in which operators keep something for each key. An object has at most one of them.
 const KEYED: [&str; 5] = ["keys", "windows", "rows", "states", "table"];
@@ -105,7 +106,7 @@ impl ChainObject {
             groups: section
                 .runs()
                 .map(|(group, entries, range)| (group, (entries, range)))
-                .collect(),
+                .collect_map(),
         });
         let sections = sections.collect();
         Ok((Self { bytes, sections }, stored))

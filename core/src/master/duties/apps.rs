@@ -9,6 +9,7 @@ use super::autoscaling::Decisions;
 use super::versions::attribution::Origin;
 use super::versions::handover::awaits_executors;
 use super::{COMMITTED_INTERVAL, Change, View, Workers};
+use crate::collect::CollectMap;
 use crate::control::{AppOutcome, AppReport, Demand, FoundEpoch, ProcessId, Role};
 use crate::crdt::{Max, Register};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId};
@@ -109,11 +110,11 @@ impl AppReports {
         };
         let owned = |executor: &ExecutorId| app.executors.get(executor.0.into()).is_some();
         let since = |executor: &ExecutorId| before?.lost.get(executor).copied();
-        let lost: BTreeMap<_, _> = lost
+        let lost = lost
             .into_iter()
             .filter(owned)
             .map(|executor| (executor, since(&executor).unwrap_or(now)))
-            .collect();
+            .collect_map();
         let is_urgent = !lost.is_empty() || outcome.is_some();
         let mut decisions = self.0.remove(&id).map(|it| it.decisions).unwrap_or_default();
         if let Some(text) = demand.as_ref().and_then(|demand| decisions.add(now, term, demand)) {

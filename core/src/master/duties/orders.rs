@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use super::placement::UNPLACED;
 use super::versions::prepare::runs_on;
 use super::{AppReports, Waiting, Workers};
+use crate::collect::CollectMap;
 use crate::control::{
     AppOrders, ControlMessage, Grant, LaunchOrder, Peer, ProcessId, ProcessState, Role, Wish,
     WorkerOrders,
@@ -82,7 +83,7 @@ pub(super) fn placed(app: &App) -> BTreeMap<ExecutorId, Grant> {
         let worker = assignment.place?.worker;
         Some((executor, Grant { worker, state: ProcessState::Starting }))
     });
-    placed.collect()
+    placed.collect_map()
 }
 
 /// Makes orders from the state and from what the leader has heard, and sends them.

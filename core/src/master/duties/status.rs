@@ -6,6 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{AppReports, Leader, orders};
+use crate::collect::CollectMap;
 use crate::control::{
     AppStatus, Grant, HealthStatus, ProcessId, ProcessState, Resources, Role, WorkerStatus,
 };
@@ -47,7 +48,7 @@ impl<F: Faults> Leader<F> {
 
     pub(in crate::master) fn health_status(&self) -> HealthStatus {
         let why = |node| Some((node, self.health.why_blocklisted(node)?.into()));
-        let blocklisted = self.health.blocklisted_nodes().into_iter().filter_map(why).collect();
+        let blocklisted = self.health.blocklisted_nodes().into_iter().filter_map(why).collect_map();
         HealthStatus { shunned: blocklisted, removed: self.removed.iter().cloned().collect() }
     }
 
@@ -123,7 +124,7 @@ pub(in crate::master) fn workers(state: &State) -> BTreeMap<NodeId, WorkerStatus
         };
         (*node, status)
     };
-    let mut workers: BTreeMap<_, _> = state.workers.iter().map(status).collect();
+    let mut workers = state.workers.iter().map(status).collect_map();
     for (id, app) in state.running() {
         for (process, assignment) in app.processes(id) {
             let Some(place) = assignment.place else { continue };

@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::{Change, Hearing};
+use crate::collect::CollectMap;
 use crate::control::{ProcessId, ProcessState, WorkerReport};
 use crate::crdt::{Lattice, Register, Removable};
 use crate::id::{Incarnation, NodeId};
@@ -361,6 +362,6 @@ fn compare(
             (process, Seen { state, since: now })
         }
     });
-    let seen = seen.collect();
+    let seen = seen.collect_map();
     (seen, changed)
 }

@@ -4,6 +4,7 @@ use alloc::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::collect::CollectMap;
 use crate::control::Address;
 use crate::id::{Incarnation, NodeId};
 
@@ -69,7 +70,7 @@ impl Voters {
     #[must_use]
     pub fn addresses(&self) -> BTreeMap<NodeId, Address> {
         let all = self.before.iter().chain(&self.current);
-        all.map(|(node, voter)| (*node, voter.address.clone())).collect()
+        all.map(|(node, voter)| (*node, voter.address.clone())).collect_map()
     }
 
     /// True if the voters are changing.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use gear_core::collect::CollectMap;
 use gear_core::dag::{Edge, Graph, Processor, explain_dot, explain_text};
 use gear_core::dsl::{Job, SinkInfo};
 use gear_core::id::ProcessorId;
@@ -59,7 +60,7 @@ impl Dag {
             edges: edges(&job.graph),
             text: explain_text(&job.graph),
             dot: explain_dot(&job.graph),
-            output: job.sinks.iter().filter_map(place).collect(),
+            output: job.sinks.iter().filter_map(place).collect_map(),
         }
     }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use gear_core::app::QuarantineResult;
 use gear_core::checkpoint::retention::QUARANTINE;
+use gear_core::collect::CollectMap;
 use gear_core::flow::chain::push::Quarantined;
 use gear_core::flow::outputs::layouts::Layouts;
 use gear_core::task::{ReplayCounts, decode_quarantine_with_layouts};
@@ -220,7 +221,7 @@ fn reasons(counts: ReplayCounts) -> BTreeMap<String, u64> {
         ("their object cannot be read: how many it holds is unknown", counts.damaged),
     ];
     let reasons = reasons.into_iter().filter(|(_, count)| *count > 0);
-    reasons.map(|(why, count)| (why.to_owned(), count)).collect()
+    reasons.map(|(why, count)| (why.to_owned(), count)).collect_map()
 }
 
 /// What happened to the quarantined records that were replayed.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::time::{Duration, Instant};
 
+use gear_core::collect::CollectMap;
 use gear_core::host::figures::{AppFigures, LATENCY_BOUNDS, Latency, TaskFigures};
 use gear_core::id::{Attempt, ExecutorId, ProcessorId, TaskId};
 use gear_core::time::EventTime;
@@ -263,7 +264,7 @@ impl Rates {
     /// Takes a report. Returns what each processor does, in the order of the graph.
     pub(super) fn take(&mut self, figures: &AppFigures, now: Instant) -> Vec<ProcessorRates> {
         let indexes = figures.processors.iter().enumerate().map(|(index, it)| (it.id, index));
-        let indexes: BTreeMap<_, _> = indexes.collect();
+        let indexes = indexes.collect_map();
         let mut all = vec![ProcessorRates::default(); figures.processors.len()];
         let mut before = mem::take(&mut self.tracks);
         let mut shares: BTreeMap<ExecutorId, BTreeMap<usize, f64>> = BTreeMap::new();

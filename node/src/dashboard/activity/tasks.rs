@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gear_core::api::ConnectorFigure;
+use gear_core::collect::CollectMap;
 use gear_core::host::figures::{
     AppFigures, BUSY, EXECUTOR_BUSY, RegionState, SAMPLED, STARVED, TaskFigures,
 };
@@ -221,7 +222,7 @@ impl TaskInfo {
         let stopped = of.regions.iter().filter(|region| region.state != RegionState::Running);
         let states: BTreeMap<TaskId, RegionState> = stopped
             .flat_map(|region| region.tasks.iter().map(move |task| (*task, region.state)))
-            .collect();
+            .collect_map();
         // A task has counted the barriers of all epochs, and a report lists only the last ones.
         let longest = longest_epoch(of).filter(|_| of.epochs.len() < EPOCHS_LISTED);
         let wanted = current_tasks(of).filter(|(_, _, figures)| is_wanted(figures));

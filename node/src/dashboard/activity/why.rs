@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use gear_core::api::source::{PAUSED_PARTITIONS, WAITS_SINCE};
+use gear_core::collect::CollectMap;
 use gear_core::dag::Edge;
 use gear_core::host::figures::{AppFigures, HeldBy, HeldWindow, Stage, TaskFigures, held_windows};
 use gear_core::id::TaskId;
@@ -86,7 +87,8 @@ impl AppWhy {
             let stage = stage_name(of.stage);
             return Self::text(format!("nothing waits for event time yet: {} is {stage}", of.app));
         }
-        let tasks = current_tasks(of).map(|(_, task, figures)| (task, figures.clone())).collect();
+        let tasks =
+            current_tasks(of).map(|(_, task, figures)| (task, figures.clone())).collect_map();
         let held = held_windows(edges, &tasks);
         let mut text = match held.iter().min_by_key(|window| window.end) {
             Some(first) => about(first, WallTime(since_epoch(now) as i64 * 1_000_000)),

@@ -1,6 +1,7 @@
 //! The drivers of a job's process: clock, files, checkpoint store, and the I/O of connectors.
 
 pub(crate) mod allocator;
+pub(crate) mod erased;
 pub(super) mod requests;
 pub mod store;
 pub(crate) mod transport;

@@ -7,6 +7,7 @@ use std::path::Path;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use gear_core::checkpoint::record::Identity;
+use gear_core::collect::CollectMap;
 
 use super::RunError;
 use super::debug_text::Value;
@@ -90,7 +91,7 @@ impl Arguments {
             let may_vary = varying.iter().any(|option| option.field() == id);
             (id.to_owned(), KnownOption { shown, is_default, may_vary })
         });
-        let known: BTreeMap<String, KnownOption> = known.collect();
+        let known: BTreeMap<String, KnownOption> = known.collect_map();
         let unknown = varying.iter().find(|option| !known.contains_key(option.field())).copied();
         Self { text, unknown, known: Some(known) }
     }

@@ -11,6 +11,7 @@ use object_store::ObjectStore;
 
 use super::{RunError, fresh, notice};
 use crate::job::commit_log;
+use crate::job::drivers::erased;
 use crate::job::drivers::store::local_runtime;
 
 /// The earlier runs, and when the last one has finished.
@@ -26,7 +27,7 @@ impl Earlier {
     /// # Errors
     /// [`RunError::HalfRemoved`] if the job cannot continue from it, or that of the store.
     pub(super) fn read(store: &dyn ObjectStore) -> Result<Self, RunError> {
-        local_runtime().map_err(RunError::Thread)?.block_on(async {
+        erased::block_on(&local_runtime().map_err(RunError::Thread)?, async {
             let records = commit_log::records(store).await.map_err(RunError::Log)?;
             if fresh::is_half_done(&records) {
                 return Err(RunError::HalfRemoved);

@@ -19,6 +19,7 @@ use object_store::ObjectStore;
 
 use super::lock::StateLock;
 use crate::job::commit_log;
+use crate::job::drivers::erased;
 use crate::job::drivers::notice;
 use crate::job::drivers::store::{local_runtime, perform};
 
@@ -44,7 +45,7 @@ pub(super) fn remove(
 ) -> Result<(), String> {
     let runtime = local_runtime().map_err(|error| error.to_string())?;
     let mut log = Log::to_discard(identity.clone(), incarnation);
-    match runtime.block_on(commit_log::open(store, &mut log)) {
+    match erased::block_on(&runtime, commit_log::open(store, &mut log)) {
         Ok(()) => {}
         // A full disk takes no record, and what follows makes room.
         Err(LogError::Store { .. }) if lock.is_ours() => {}
@@ -61,15 +62,15 @@ pub(super) fn remove(
     // It may still show output that has committed.
     lock.wait_until_ours();
     let mut has_begun = false;
-    let removed = runtime.block_on(read(store)).and_then(|(mut log, sink_states)| {
+    let removed = erased::block_on(&runtime, read(store)).and_then(|(mut log, sink_states)| {
         log.retain(|name| Some(name) != fence.as_ref());
         remove_output(&sink_states, &mut has_begun)?;
         has_begun = true;
-        runtime.block_on(remove_epochs(store, log))
+        erased::block_on(&runtime, remove_epochs(store, log))
     });
     if removed.is_err() && !has_begun {
         // Without the fence, the job can still continue. If it stays, the user has to start over.
-        let _ = runtime.block_on(delete(store, fence.into_iter().collect()));
+        let _ = erased::block_on(&runtime, delete(store, fence.into_iter().collect()));
     }
     removed
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gear_core::app::{AppMaster, AppPlan, Outcome, Status};
+use gear_core::collect::CollectMap;
 use gear_core::dag::{Edge, Graph};
 use gear_core::effect::{Effect, Level, Notice, Place};
 use gear_core::id::{ProcessorId, TaskId};
@@ -127,7 +128,7 @@ pub(crate) fn report(
     let tasks = figures(shown).into_iter().map(|(task, figures)| (name(task), task, figures));
     let mut report = Report::new(outcome, &status, took, tasks.collect(), slow_calls);
     report.refused = refused::dead_letters(shown.iter().flat_map(|shown| shown.dead_letters()));
-    let tasks = shown.iter().flat_map(|shown| shown.all_metrics()).collect();
+    let tasks = shown.iter().flat_map(|shown| shown.all_metrics()).collect_map();
     metrics::summary(&tasks).iter().for_each(|line| progress.say(line));
     if let Some(source) = late_from_sorted(&graph.edges, &tasks) {
         let text = format!(
@@ -220,7 +221,7 @@ impl WindowWatch {
             return;
         }
         self.next = now + WINDOW_LOOK;
-        let tasks = shown.iter().flat_map(|shown| shown.all_metrics()).collect();
+        let tasks = shown.iter().flat_map(|shown| shown.all_metrics()).collect_map();
         for held in held_windows(&self.edges, &tasks) {
             if held.is_overdue(clock::wall(), SILENCE) && self.named.insert(held.task.processor) {
                 progress.notice(Level::Info, &held.to_string());

@@ -37,6 +37,7 @@ use gear_core::request::BlockingRanges;
 use gear_core::task::{QuarantinePolicy, TaskOptions};
 
 use crate::job::drivers::IoThread;
+use crate::job::drivers::erased;
 use crate::job::drivers::store::{
     CACHE_NAME, CheckpointStore, JobStore, StoreError, local_runtime,
 };
@@ -476,7 +477,7 @@ fn spawn(
 fn remote(url: &str, job: &str, state: &Path) -> Result<JobStore, RunError> {
     let store = CheckpointStore::open(url)?;
     let runtime = local_runtime().map_err(RunError::Thread)?;
-    runtime.block_on(store.probe(&format!("{:016x}", incarnation())))?;
+    erased::block_on(&runtime, store.probe(&format!("{:016x}", incarnation())))?;
     Ok(store.running_job(job, state.join(CACHE_NAME)))
 }
 

@@ -9,6 +9,8 @@ use std::task::Poll;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use crate::job::drivers::erased;
+
 /// Set by the first signal. A second Ctrl-C or SIGTERM ends the process at once.
 static STOP: AtomicBool = AtomicBool::new(false);
 
@@ -31,7 +33,7 @@ pub(crate) fn stop_on_interrupt() {
         let _ = std::thread::Builder::new().name("gear-signals".into()).spawn(move || {
             if let Ok((runtime, signals)) = listen() {
                 drop(listens);
-                runtime.block_on(obey(signals));
+                erased::block_on(&runtime, obey(signals));
             }
         });
         // Nothing is sent: this returns when the thread listens, or has ended.

@@ -15,6 +15,7 @@ use gear_core::request::BlockingRanges;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::Inbox;
+use crate::job::drivers::erased;
 use crate::job::drivers::store::{JobStore, local_runtime};
 
 /// How long a call waits for a page of its state. A task that fails ends a job in one process, so
@@ -79,7 +80,8 @@ impl StoreDriver {
         let runtime = local_runtime()?;
         let pages = store.blocking(runtime.handle(), PAGE_DEADLINE);
         let (thread, served) = (|| Builder::new().name("gear-store".into()), store.clone());
-        let mut threads = vec![thread().spawn(move || runtime.block_on(serve(served, incoming)))?];
+        let mut threads =
+            vec![thread().spawn(move || erased::block_on(&runtime, serve(served, incoming)))?];
         let mut direct = |queued| -> std::io::Result<_> {
             let ((sender, incoming), store) = (sync_channel(queued), store.clone());
             threads.push(thread().spawn(move || serve_blocking(&store, &incoming))?);
@@ -113,7 +115,7 @@ async fn serve(store: JobStore, mut incoming: UnboundedReceiver<Request>) {
     let mut running = tokio::task::JoinSet::new();
     while let Some(request) = incoming.recv().await {
         let store = store.clone();
-        running.spawn(async move { request.perform(&store).await });
+        running.spawn(erased::task(async move { request.perform(&store).await }));
         while running.try_join_next().is_some() {}
     }
     while running.join_next().await.is_some() {}

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use gear_connectors::driver::Registry;
+use gear_core::collect::CollectMap;
 use gear_core::dag::{Graph, explain_dot, explain_text};
 use gear_core::dsl::{SinkInfo, SourceInfo};
 use gear_core::executor::Program;
@@ -135,7 +136,7 @@ pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
             .sinks
             .iter()
             .filter_map(|sink| Some((sink.name.clone(), sink.connector.place()?)))
-            .collect(),
+            .collect_map(),
         connectors: connectors(&built.sources, &built.sinks),
     };
     print_answer(MARK, &description)
@@ -146,7 +147,7 @@ fn connectors(sources: &[SourceInfo], sinks: &[SinkInfo]) -> BTreeMap<String, St
     let sources = sources.iter().map(|it| (&it.name, it.connector.kind()));
     let sinks = sinks.iter().map(|it| (&it.name, it.connector.kind()));
     let kinds = sources.chain(sinks);
-    kinds.filter_map(|(name, kind)| Some((name.clone(), kind?.to_owned()))).collect()
+    kinds.filter_map(|(name, kind)| Some((name.clone(), kind?.to_owned()))).collect_map()
 }
 
 /// True if this process was started to answer this request, a value of [`DESCRIBE`].

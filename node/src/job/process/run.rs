@@ -37,6 +37,7 @@ use super::protocol::{FromChild, Launch, ToChild, read, write};
 use super::watch::WatchedGuard;
 use super::watchdog::run_watchdog;
 use crate::job::command::{ParsedCommand, start_logging};
+use crate::job::drivers::erased;
 use crate::job::drivers::store::{CheckpointStore, perform, perform_for_job};
 use crate::job::drivers::transport::{ProcessTransport, TransportConfig, shared_folder};
 use crate::job::drivers::{IoThread, RemoteStore, of_job};
@@ -115,7 +116,7 @@ impl Worker {
         })?;
         let (reading, mut writing) = stream.into_split();
         let (say, mut saying) = unbounded_channel::<OutgoingMessage>();
-        services.spawn(async move {
+        services.spawn(erased::task(async move {
             while let Some((message, written)) = saying.recv().await {
                 // If the worker is gone, the reading half notices it.
                 let _ = write(&mut writing, &message).await;
@@ -123,10 +124,10 @@ impl Worker {
                     let _ = written.send(());
                 }
             }
-        });
+        }));
         let (launch, launched) = oneshot::channel();
         let (handle, handled) = oneshot::channel();
-        services.spawn(receive_messages(reading, launch, handled, say.clone()));
+        services.spawn(erased::task(receive_messages(reading, launch, handled, say.clone())));
         Ok(Self { say, launched: Some(launched), handle: Some(handle) })
     }
 
@@ -184,10 +185,10 @@ async fn receive_messages(
     while let Ok(Some(message)) = read(&mut reading).await {
         let ToChild::Command { id, command } = message else { break };
         let (handle, say) = (handle.clone(), say.clone());
-        tokio::spawn(async move {
+        tokio::spawn(erased::task(async move {
             let answer = Box::new(handle.command(command).await);
             let _ = say.send((FromChild::Answer { id, answer }, None));
-        });
+        }));
     }
     std::process::exit(ORPHAN);
 }
@@ -227,7 +228,7 @@ fn run_role(
                         return Err(error.to_string());
                     };
                     let list = StoreRequest::List { prefix: FOLDER.to_owned() };
-                    let list_log = || services.block_on(perform(&*objects, list));
+                    let list_log = || erased::block_on(services, perform(&*objects, list));
                     if let Some(kind) = exit_without_input(term, cause.kind, list_log) {
                         return Err(Reason::new(kind, &error).to_string());
                     }
@@ -244,7 +245,7 @@ fn run_role(
         }
         Role::Executor(_) => {
             let program = Arc::new(called.program(&job));
-            services.spawn(run.guard.watch(&program));
+            services.spawn(erased::task(run.guard.watch(&program)));
             // If a function of the job panics here, it also does when its task starts, which says
             // why.
             let reads = AssertUnwindSafe(|| read_ahead(&order, &program, services, &objects));
@@ -285,7 +286,7 @@ fn read_ahead(
             open.spawn_on(perform, services.handle());
         }
         let Some(patience) = ahead.patience(now()) else { break };
-        match services.block_on(async { timeout(patience, open.join_next()).await }) {
+        match erased::block_on(services, async { timeout(patience, open.join_next()).await }) {
             Ok(Some(Ok((token, reply)))) => ahead.answer(now(), token, reply),
             Err(_) => ahead.handle_timeout(now()),
             // A request without an answer would hold the executor up.

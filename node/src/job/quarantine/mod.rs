@@ -23,6 +23,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::job::commit_log;
+use crate::job::drivers::erased;
 use crate::job::drivers::store::{local_runtime, perform};
 use crate::job::report::refused::{Kinds, RefusedRecords};
 pub(crate) use content::Content;
@@ -81,7 +82,7 @@ fn read(
     mut each: impl FnMut(Quarantined, &Layouts),
 ) -> Result<(), String> {
     let runtime = local_runtime().map_err(|error| error.to_string())?;
-    runtime.block_on(async {
+    erased::block_on(&runtime, async {
         let names = match perform(store, StoreRequest::List { prefix: QUARANTINE.into() }).await {
             StoreReply::Names(names) => names,
             other => return Err(format!("the quarantine cannot be listed: {other}")),

@@ -4,7 +4,6 @@
 //! It has the magic "GSNP", the version as u16, and one block with a [`Manifest`] in postcard's
 //! format.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -13,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::entry::{ByClock, put_block, take_block};
 use super::sst::SstInfo;
 use super::{LsmTree, SortedRun, Span};
+use crate::collect::CollectMap;
 use crate::flow::state::SnapshotError;
 use crate::flow::state::lsm::lazy_expiry::History;
 
@@ -125,7 +125,7 @@ impl LsmTree {
         let known = self.files.iter().enumerate();
         let known =
             known.filter_map(|(slot, it)| Some((it.as_ref()?.info.object.name.clone(), slot)));
-        let known: BTreeMap<_, _> = known.collect();
+        let known = known.collect_map();
         let slots = manifest.files.into_iter().map(|info| match known.get(&info.object.name) {
             Some(slot) => *slot,
             None => self.insert(info),

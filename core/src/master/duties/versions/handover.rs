@@ -3,6 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::collect::CollectMap;
 use crate::control::{AppOutcome, AppSpec, ProcessId, Role};
 use crate::crdt::Lattice;
 use crate::id::{AppId, ExecutorId, NodeId};
@@ -114,5 +115,5 @@ fn able(view: &View<'_>, old: AppId, before: &App) -> BTreeMap<ExecutorId, Place
         let is_lost = lost.is_some_and(|lost| lost.contains_key(&executor));
         (runs && !is_lost && u64::from(executor.0) < own).then_some((executor, place))
     });
-    able.collect()
+    able.collect_map()
 }

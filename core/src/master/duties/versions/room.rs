@@ -13,6 +13,7 @@ use alloc::vec::Vec;
 use core::{mem, slice};
 
 use super::handover::{is_renamed, takes_over};
+use crate::collect::CollectMap;
 use crate::control::{ProcessId, Resources, Wish};
 use crate::id::{AppId, NodeId};
 use crate::master::duties::placement::needs;
@@ -167,7 +168,7 @@ impl Room {
         let open = workers.iter().filter(|worker| !worker.drains);
         let blocklisted =
             open.filter_map(|it| Some((it.node, view.health.why_blocklisted(it.node)?.into())));
-        let blocklisted = blocklisted.collect();
+        let blocklisted = blocklisted.collect_map();
         let mut room = Self { workers, takeovers: takeovers.into_values().collect(), blocklisted };
         room.drain_blocklisted(true);
         (0..room.takeovers.len()).for_each(|at| room.reserve(at));

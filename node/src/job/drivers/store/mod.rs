@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
+use futures_util::future::BoxFuture;
 use gear_connectors::objects::{describe, is_too_large, is_undecided};
 use gear_core::effect::{Blob, StoreReply, StoreRequest};
 use gear_core::request::Ranges;
@@ -387,13 +388,22 @@ pub(crate) fn local_runtime() -> std::io::Result<tokio::runtime::Runtime> {
 
 /// Performs one request.
 pub(crate) async fn perform(store: &dyn ObjectStore, request: StoreRequest) -> StoreReply {
-    attempt(store, request).await.unwrap_or_else(|error| failed(&error))
+    attempt_boxed(store, request).await.unwrap_or_else(|error| failed(&error))
 }
 
 /// Performs a request of a job. The store was probed before the job started, so a refusal may pass:
 /// keys are renewed, rights come back, and clocks are set. The job repeats the request.
 pub(crate) async fn perform_for_job(store: &dyn ObjectStore, request: StoreRequest) -> StoreReply {
-    attempt(store, request).await.unwrap_or_else(|error| failed_for_job(&error))
+    attempt_boxed(store, request).await.unwrap_or_else(|error| failed_for_job(&error))
+}
+
+/// Without the box, each codegen unit that awaits this large future would compile it again.
+#[inline(never)]
+fn attempt_boxed(
+    store: &dyn ObjectStore,
+    request: StoreRequest,
+) -> BoxFuture<'_, Result<StoreReply, Error>> {
+    Box::pin(attempt(store, request))
 }
 
 async fn attempt(store: &dyn ObjectStore, request: StoreRequest) -> Result<StoreReply, Error> {

@@ -18,6 +18,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
 use gear_core::app::{AppMaster, Outcome, QuarantineRequest, QuarantineResult, Stage};
+use gear_core::collect::CollectMap;
 use gear_core::dag::Edge;
 use gear_core::dsl::Job;
 use gear_core::effect::Effect;
@@ -34,6 +35,7 @@ use tokio::sync::{oneshot, watch};
 use super::executor::ExecutorStatus;
 use super::{RunError, TICK};
 use crate::dashboard::activity::{AppState, AppSummary, Dag, Recorder, since_epoch};
+use crate::job::drivers::erased;
 use crate::job::quarantine::hex;
 use crate::job::report::Report;
 use rest::Server;
@@ -149,7 +151,7 @@ impl Dashboard {
         check_address(at).map_err(failed)?;
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(RunError::Thread)?;
-        let listener = runtime.block_on(TcpListener::bind(at)).map_err(failed)?;
+        let listener = erased::block_on(&runtime, TcpListener::bind(at)).map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let mut secret = [0; 16];
         getrandom::fill(&mut secret).map_err(|error| failed(io::Error::other(error)))?;
@@ -169,7 +171,7 @@ impl Dashboard {
         let (sender, changes) = watch::channel(shared.summary(AppState::Waiting));
         let server = Server { shared: Arc::clone(&shared), changes };
         let thread = std::thread::Builder::new().name("gear-dashboard".into()).spawn(move || {
-            runtime.block_on(server::serve(listener, server));
+            erased::block_on(&runtime, server::serve(listener, server));
             // The checkpoint store may still be reading for a page that has gone.
             runtime.shutdown_background();
         });
@@ -311,7 +313,7 @@ impl<'a> Reporter<'a> {
                     ProcessFigures { tasks: shown.all_metrics(), ..ProcessFigures::default() };
                 (ExecutorId(number), figures)
             })
-            .collect();
+            .collect_map();
         let app = master.figures(now, APP, &executors);
         let figures = AppFigures { executors, ..app };
         let shared = &self.to.shared;

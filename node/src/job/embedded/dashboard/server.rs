@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::http::Request;
 use super::rest::{BAD_REQUEST, Server};
 use crate::dashboard::connections::{Connection, Connections};
+use crate::job::drivers::erased;
 
 /// Maximum number of connections; a further one replaces the one that has been idle longest. A
 /// browser opens six.
@@ -34,7 +35,7 @@ pub(super) async fn serve(listener: TcpListener, server: Server) {
             accepted = listener.accept() => match accepted {
                 // Without a place, the connection is closed.
                 Ok((stream, _)) => if let Some(place) = places.admit() {
-                    connections.spawn(connection(stream, place, server.clone()));
+                    connections.spawn(erased::task(connection(stream, place, server.clone())));
                 },
                 // For example, the process has too many open files.
                 Err(_) => sleep(ACCEPT_PAUSE).await,

@@ -23,6 +23,7 @@ use tokio::task::spawn_blocking;
 use super::files::{OpenFiles, is_lacking};
 use super::folder::{Folder, mark_used};
 use super::{Answer, remote};
+use crate::job::drivers::erased;
 use crate::job::embedded::notice;
 
 /// Time between two searches for copies of deleted SST files. The app master deletes SST files, and
@@ -157,7 +158,7 @@ impl Cache {
             return;
         }
         let (cache, folder, object) = (Arc::clone(self), folder.clone(), object.clone());
-        tokio::spawn(async move {
+        tokio::spawn(erased::task(async move {
             let fetched = cache.fetch(&folder, object).await;
             if let Err(Unfetched::Disk(error)) = &fetched {
                 cache.warn(&folder, error);
@@ -169,7 +170,7 @@ impl Cache {
                 Err(Unfetched::Store) => drop(fetches.failed.insert(path)),
                 Err(Unfetched::Disk(_)) => fetches.is_refused = true,
             }
-        });
+        }));
     }
 
     async fn fetch(&self, folder: &Folder, object: ObjectRanges) -> Result<(), Unfetched> {
@@ -204,13 +205,13 @@ impl Cache {
     pub(super) fn keep_tidy(self: &Arc<Self>) {
         self.tidies.call_once(|| {
             let cache = Arc::downgrade(self);
-            tokio::spawn(async move {
+            tokio::spawn(erased::task(async move {
                 while let Some(cache) = cache.upgrade() {
                     cache.tidy(TIDY_INTERVAL / 2).await;
                     drop(cache);
                     tokio::time::sleep(TIDY_INTERVAL).await;
                 }
-            });
+            }));
         });
     }
 

@@ -17,6 +17,7 @@ use rustix::process::{Resource, getrlimit};
 use tokio::task::spawn_blocking;
 
 use super::{Answer, Piece};
+use crate::job::drivers::erased;
 
 /// How long files stay open. A deleted file gives its space back only when it is closed.
 const OPEN_TIME: Duration = Duration::from_secs(3);
@@ -144,11 +145,11 @@ impl OpenFiles {
 
     fn close_later(self: &Arc<Self>) {
         let files = Arc::downgrade(self);
-        tokio::spawn(async move {
+        tokio::spawn(erased::task(async move {
             tokio::time::sleep(OPEN_TIME).await;
             let closed = files.upgrade().map(|files| std::mem::take(&mut *files.table()));
             spawn_blocking(move || drop(closed));
-        });
+        }));
     }
 }
 
