@@ -1,6 +1,5 @@
 //! Requests to the checkpoint store. They are repeated with growing waits until the store answers.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -30,7 +29,8 @@ pub(crate) struct Requests<P> {
     /// The part to which they belong. It keeps their tokens apart from those of the others.
     lane: u64,
     issued: u64,
-    open: BTreeMap<Token, Open<P>>,
+    /// In the order of their tokens.
+    open: Vec<(Token, Open<P>)>,
 }
 
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ impl<P> Requests<P> {
     /// to those are ignored.
     pub(crate) fn continuing_after(lane: u64, issued: u64) -> Self {
         assert!(lane < LANES);
-        Self { lane, issued, open: BTreeMap::new() }
+        Self { lane, issued, open: Vec::new() }
     }
 
     /// How many requests were sent.
@@ -88,8 +88,7 @@ impl<P> Requests<P> {
         open.tries = open.tries.saturating_add(1);
         open.retry_at = None;
         out.push(Effect::Store { token, request: open.request.clone() });
-        let before = self.open.insert(token, open);
-        assert!(before.is_none(), "a token is issued once");
+        self.open.push((token, open));
     }
 
     /// The purpose and the final answer of a request; none if the request will be repeated, or if
@@ -101,18 +100,18 @@ impl<P> Requests<P> {
         reply: StoreReply,
         out: &mut Vec<Effect>,
     ) -> Option<(P, StoreReply)> {
-        let mut open = self.open.remove(&token)?;
+        let at = self.open.binary_search_by_key(&token, |(token, _)| *token).ok()?;
+        let (_, open) = &mut self.open[at];
         if open.retry_at.is_some() {
             // The same failure was reported twice.
-            self.open.insert(token, open);
             return None;
         }
         let StoreReply::Failed { reason, retriable: true } = &reply else {
-            return Some((open.purpose, reply));
+            return Some((self.open.remove(at).1.purpose, reply));
         };
         if open.tries == STORE_RETRIES_MAX {
             if open.patience == Patience::Bounded {
-                return Some((open.purpose, reply));
+                return Some((self.open.remove(at).1.purpose, reply));
             }
             let text = format!(
                 "the checkpoint store has failed {} times in a row ({reason}): nothing is \
@@ -122,21 +121,18 @@ impl<P> Requests<P> {
             out.push(Effect::Notice(Notice { level: Level::Warning, text }));
         }
         open.retry_at = Some(now + wait_after(open.tries));
-        self.open.insert(token, open);
         None
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Time> {
-        self.open.values().filter_map(|open| open.retry_at).min()
+        self.open.iter().filter_map(|(_, open)| open.retry_at).min()
     }
 
     /// Repeats the requests that are due.
     pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Vec<Effect>) {
         let is_due = |open: &Open<P>| open.retry_at.is_some_and(|at| at <= now);
-        let due: Vec<Token> =
-            self.open.iter().filter(|(_, open)| is_due(open)).map(|(token, _)| *token).collect();
-        for token in due {
-            let open = self.open.remove(&token).expect("it was just seen");
+        let due: Vec<_> = self.open.extract_if(.., |(_, open)| is_due(open)).collect();
+        for (_, open) in due {
             self.send(open, out);
         }
     }

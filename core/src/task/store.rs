@@ -4,7 +4,6 @@
 //! or unreachable may work again later. A read that a restore or a user waits for is given up after
 //! some tries ([`Fetch`]). Each try has its own token, so that late answers are ignored.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -26,10 +25,18 @@ pub(super) struct Request<P> {
     pub(super) bytes: Option<Blob>,
 }
 
+struct Open<P> {
+    token: Token,
+    request: Request<P>,
+    /// How many tries have failed.
+    failed: u32,
+    /// The time of the next try; none while a try is under way.
+    due: Option<Time>,
+}
+
 /// Requests that are repeated until the store has answered them for good.
 pub(super) struct Requests<P> {
-    /// Each with its failed tries, and the time of the next try; none while a try is under way.
-    open: BTreeMap<Token, (Request<P>, u32, Option<Time>)>,
+    open: Vec<Open<P>>,
     /// What waits for these requests, for a warning.
     waiter: &'static str,
     /// What a warning calls them, if not by their names.
@@ -38,7 +45,7 @@ pub(super) struct Requests<P> {
 
 impl<P> Requests<P> {
     pub(super) const fn new(waiter: &'static str) -> Self {
-        Self { open: BTreeMap::new(), waiter, named: None }
+        Self { open: Vec::new(), waiter, named: None }
     }
 
     pub(super) const fn naming(mut self, named: &'static str) -> Self {
@@ -48,7 +55,8 @@ impl<P> Requests<P> {
 
     /// Adds a request, which the next [`Self::send`] sends.
     pub(super) fn add(&mut self, token: Token, purpose: P, name: String, bytes: Option<Blob>) {
-        self.open.insert(token, (Request { purpose, name, bytes }, 0, Some(Time::ZERO)));
+        let request = Request { purpose, name, bytes };
+        self.open.push(Open { token, request, failed: 0, due: Some(Time::ZERO) });
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -56,27 +64,27 @@ impl<P> Requests<P> {
     }
 
     pub(super) fn owns_token(&self, token: Token) -> bool {
-        self.open.contains_key(&token)
+        self.open.iter().any(|open| open.token == token)
     }
 
     /// The bytes that are not stored yet.
     pub(super) fn allocated(&self) -> usize {
-        self.open.values().filter_map(|(it, ..)| Some(it.bytes.as_ref()?.len())).sum()
+        self.open.iter().filter_map(|open| Some(open.request.bytes.as_ref()?.len())).sum()
     }
 
     pub(super) fn next_retry(&self) -> Option<Time> {
-        self.open.values().filter_map(|(.., due)| *due).min()
+        self.open.iter().filter_map(|open| open.due).min()
     }
 
     /// Sends the requests that are due.
     pub(super) fn send(&mut self, now: Time, fx: &mut Vec<Effect>) {
-        for (&token, (Request { name, bytes, .. }, _, due)) in &mut self.open {
+        for Open { token, request: Request { name, bytes, .. }, due, .. } in &mut self.open {
             if due.take_if(|due| *due <= now).is_some() {
                 let request = match bytes {
                     Some(bytes) => StoreRequest::Put { name: name.clone(), bytes: bytes.clone() },
                     None => StoreRequest::Get { name: name.clone() },
                 };
-                fx.push(Effect::Store { token, request });
+                fx.push(Effect::Store { token: *token, request });
             }
         }
     }
@@ -90,7 +98,8 @@ impl<P> Requests<P> {
         next_token: impl FnOnce() -> Token,
         fx: &mut Vec<Effect>,
     ) -> Option<Request<P>> {
-        let (request, failed, _) = self.open.remove(&token)?;
+        let at = self.open.iter().position(|open| open.token == token)?;
+        let Open { request, failed, .. } = self.open.remove(at);
         let StoreReply::Failed { reason, retriable: true } = reply else { return Some(request) };
         let failed = failed.saturating_add(1);
         if failed == STORE_RETRIES_MAX {
@@ -102,7 +111,8 @@ impl<P> Requests<P> {
             );
             fx.push(Effect::Notice(Notice { level: Level::Warning, text }));
         }
-        self.open.insert(next_token(), (request, failed, Some(now + BACKOFF.pause(failed))));
+        let due = Some(now + BACKOFF.pause(failed));
+        self.open.push(Open { token: next_token(), request, failed, due });
         None
     }
 }
