@@ -261,6 +261,7 @@ impl ModelDisk {
     }
 
     /// Loses some of what was not synced.
+    #[inline]
     pub fn crash(&mut self) {
         if let Some(leases) = &mut self.leases {
             leases.process += 1;
@@ -461,6 +462,7 @@ impl Content {
         self.clean = self.now.len();
     }
 
+    #[inline]
     fn crash(&mut self, random: &mut SplitMix) {
         let grown = self.now.len() > self.synced.len() && self.clean == self.synced.len();
         if grown {

@@ -40,6 +40,7 @@ fn for_each(disk: &ModelDisk, mut each: impl FnMut(&str, &str, &str)) {
 
 /// The committed records of the replaced sinks that have any, as their `Debug` shows them.
 #[must_use]
+#[inline]
 pub fn output_lines(disk: &ModelDisk) -> BTreeMap<String, Vec<String>> {
     let mut lines = BTreeMap::<_, Vec<_>>::new();
     for_each(disk, |sink, _, shown| lines.entry(sink.into()).or_default().push(shown.into()));

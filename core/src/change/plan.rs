@@ -157,6 +157,7 @@ pub struct ChangePlan {
 /// # Errors
 /// If the request does not fit the two jobs. What does not fit the saved state is part of the plan,
 /// so that a dry run can show all of it.
+#[inline]
 pub fn plan(request: &ChangeRequest, next: &AppSpec, facts: &Facts) -> Result<ChangePlan, Refusal> {
     let Facts { app, old, new, outcome, log, .. } = facts;
     let replaces = match (request, request.part(outcome.is_some())) {

@@ -90,6 +90,7 @@ impl GraphDiff {
 /// The changes that turn `old` into `new`. A valid graph has only one processor for each uid. If
 /// there are several, the last one counts.
 #[must_use]
+#[inline]
 pub fn diff(old: &Graph, new: &Graph) -> GraphDiff {
     let (before, after) = (by_uid(old), by_uid(new));
     let only = |these: &BTreeMap<&str, _>, those: &BTreeMap<&str, _>| -> Vec<String> {
@@ -126,6 +127,7 @@ fn change(was: &Processor, is: &Processor) -> Option<ProcessorChange> {
 }
 
 /// The streams by their ends. There can be several between the same ports.
+#[inline]
 fn by_ends(graph: &Graph) -> BTreeMap<NamedEdge, Vec<Travel>> {
     let mut edges: BTreeMap<NamedEdge, Vec<Travel>> = BTreeMap::new();
     for edge in &graph.edges {

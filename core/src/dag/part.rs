@@ -78,6 +78,7 @@ pub fn has_same_streams(old: (&Graph, ProcessorId), new: (&Graph, ProcessorId)) 
 ///
 /// # Errors
 /// [`PartError`], for the user.
+#[inline]
 pub fn part(
     old: &Graph,
     new: &Graph,

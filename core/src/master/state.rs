@@ -252,6 +252,7 @@ impl App {
 }
 
 impl Lattice for App {
+    #[inline]
     fn join(&mut self, other: &Self) -> bool {
         self.submission.join(&other.submission)
             | self.wish.join(&other.wish)
@@ -264,6 +265,7 @@ impl Lattice for App {
 }
 
 impl Lattice for State {
+    #[inline]
     fn join(&mut self, other: &Self) -> bool {
         self.apps.join(&other.apps)
             | self.workers.join(&other.workers)
@@ -289,6 +291,7 @@ impl Replicated for State {
         apps.chain([CLUSTER.to_owned()]).chain(requests).collect()
     }
 
+    #[inline]
     fn part(&self, name: &str) -> Self {
         match name.strip_prefix("apps-").and_then(|part| part.parse().ok()) {
             Some(part) => {

@@ -206,6 +206,7 @@ impl Scheduler {
     /// # Panics
     /// If a worker is given twice.
     #[must_use]
+    #[inline]
     pub fn place(&self, mut workers: Vec<Candidate>, requests: &[Request]) -> Vec<Answer> {
         workers.sort_by_key(|worker| worker.node);
         let distinct = workers.windows(2).all(|pair| pair[0].node < pair[1].node);
@@ -215,6 +216,7 @@ impl Scheduler {
 
     /// Like [`Self::place`], and adds the processes to the workers. These have to be in the order
     /// of their nodes.
+    #[inline]
     pub(crate) fn fill(&self, workers: &mut [Candidate], requests: &[Request]) -> Vec<Answer> {
         let mut turns: Vec<_> = (0..requests.len()).collect();
         turns.sort_by_key(|at| (Reverse(requests[*at].priority), requests[*at].app));

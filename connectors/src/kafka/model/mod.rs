@@ -78,6 +78,7 @@ impl ModelCluster {
     }
 
     /// Creates a topic. An existing one is deleted first.
+    #[inline]
     pub fn create(&self, topic: &str, partitions: u32) {
         let partitions = (0..partitions).map(|_| Log::default()).collect();
         let settings =
@@ -112,6 +113,7 @@ impl ModelCluster {
     }
 
     /// Removes a topic, and the marks of sinks that have written to it.
+    #[inline]
     pub fn delete(&self, topic: &str) {
         let mut state = self.state();
         state.topics.remove(topic);
@@ -162,6 +164,7 @@ impl ModelCluster {
     }
 
     /// Sets whether a partition has no leader. The next leader starts a new leader epoch.
+    #[inline]
     pub fn set_leaderless(&self, topic: &str, partition: u32, leaderless: bool) {
         let mut state = self.state();
         let key = (topic.to_owned(), partition);

@@ -32,6 +32,7 @@ pub(super) struct Coordinator {
 
 impl Coordinator {
     /// Stores the mark of a committed transaction.
+    #[inline]
     fn set_mark(&mut self, group: String, topic: String, mark: Mark) {
         if self.unanswered > 0 {
             self.coming.insert((group, topic), (mark, self.unanswered));
@@ -47,6 +48,7 @@ impl Coordinator {
     }
 
     /// The mark that a client reads.
+    #[inline]
     fn read_mark(&mut self, group: String, topic: String) -> Result<Option<Mark>, IoError> {
         let key = (group, topic);
         if let Some((mark, requests)) = self.coming.remove(&key) {
@@ -132,6 +134,7 @@ impl ModelCluster {
     }
 
     /// The broker deletes the offsets of a consumer group.
+    #[inline]
     pub fn forget(&self, group: &str) {
         let mut state = self.state();
         state.coordinator.marks.retain(|(of, _), _| of != group);
@@ -259,6 +262,7 @@ impl ModelProducers {
     ///
     /// # Errors
     /// The error of a real driver.
+    #[inline]
     pub fn perform(&mut self, command: &[u8], body: &[u8]) -> Result<Vec<u8>, IoError> {
         let command: Command = decode(command)?;
         let mut hit = |permille: u64| self.random.below(1_000) < permille;

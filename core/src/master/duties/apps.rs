@@ -64,6 +64,7 @@ pub(super) struct AppReports(BTreeMap<AppId, LastReport>);
 impl AppReports {
     /// Stores a report. Only the app master with the last granted term may report on its app.
     /// Returns true if the report calls for a decision.
+    #[inline]
     pub(super) fn take_app_report(
         &mut self,
         workers: &Workers,
@@ -165,6 +166,7 @@ impl AppReports {
     }
 
     /// Forgets the apps that have ended.
+    #[inline]
     pub(super) fn retain(&mut self, running: &BTreeSet<AppId>) {
         self.0.retain(|app, _| running.contains(app));
     }

@@ -21,6 +21,7 @@ use crate::master::state::{App, AppMasterRecord, Assignment, Place};
 
 /// Moves one process. It does nothing if this change already concerns an app, because that may
 /// need the same room.
+#[inline]
 pub(super) fn drain(view: &View<'_>, waiting: &mut Waiting, change: &mut Change) {
     let is_drained = |worker: &NodeId| view.state.drains.contains(worker);
     if !view.state.workers.keys().any(is_drained) || !change.delta.apps.is_empty() {

@@ -99,6 +99,7 @@ pub(super) struct Sender<'a> {
 
 impl Sender<'_> {
     /// Sends new orders to the workers and app masters that a change of the state affects.
+    #[inline]
     pub(super) fn order_everybody(&mut self) {
         self.orders.plan = plan(self.state);
         self.orders.followed = followed(self.state);

@@ -28,6 +28,7 @@ struct Wanted {
 
 /// Places all processes that have no place. Executors wait until their app master has one,
 /// except those of a new version that start before it. Returns why apps wait.
+#[inline]
 pub(super) fn place(view: &View<'_>, failures: &Failures, change: &mut Change) -> Waiting {
     let mut waiting = BTreeMap::new();
     let mut wanted = Vec::new();

@@ -294,6 +294,7 @@ pub(super) fn is_done(request: RequestId, state: &State, change: &Change) -> boo
 }
 
 /// Remembers that a request was carried out, and forgets the oldest ones if there are too many.
+#[inline]
 pub(super) fn done(request: RequestId, state: &State, change: &mut Change) -> Reply {
     if !is_done(request, state, change) {
         let new = &mut change.delta.done;

@@ -111,6 +111,7 @@ impl Workers {
 
     /// Stores a report. Returns whether anything has changed since the last one, or none if the
     /// report is old or cannot be accepted.
+    #[inline]
     pub(super) fn take_worker_report(
         &mut self,
         now: Time,
@@ -222,6 +223,7 @@ impl Workers {
     }
 
     /// Copies new reports of workers into the state, and warns about lost workers.
+    #[inline]
     pub(super) fn record_workers(&mut self, now: Time, state: &State, change: &mut Change) {
         let mut workers: Option<Removable<NodeId, Register<WorkerRecord>>> = None;
         let mut lost = Vec::new();
@@ -276,6 +278,7 @@ impl Workers {
 
     /// Removes a worker from the state. What the leader has heard of it goes too, so only a new
     /// report brings the worker back.
+    #[inline]
     pub(super) fn forget_worker(&mut self, worker: NodeId, state: &State, change: &mut Change) {
         if let Some(delta) = state.workers.removal(&worker) {
             change.delta.workers.join(&delta);
@@ -315,6 +318,7 @@ impl Workers {
     }
 
     /// Records when the assignments in `delta` were made, and forgets those that `state` lacks.
+    #[inline]
     pub(super) fn date_assignments(&mut self, now: Time, delta: &State, state: &State) {
         for (id, app) in delta.apps() {
             for (process, _) in app.processes(id) {
@@ -329,6 +333,7 @@ impl Workers {
 }
 
 /// Forgets that a node is drained.
+#[inline]
 pub(super) fn forget_drain(node: NodeId, state: &State, change: &mut Change) {
     if let Some(delta) = state.drains.removal(&node) {
         change.delta.drains.join(&delta);

@@ -91,6 +91,7 @@ pub(super) struct Health {
 
 impl Health {
     /// Takes a message of an app master or a node.
+    #[inline]
     pub(super) fn hear(&mut self, now: Time, from: Peer, message: HealthMessage, state: &State) {
         match (from, message) {
             (_, HealthMessage::Complaints { app: id, term, complaints })
@@ -178,6 +179,7 @@ impl Health {
         }
     }
 
+    #[inline]
     fn order_checks(&self, now: Time, workers: &Workers, out: &mut Vec<MasterEffect>) {
         let mut checks: BTreeMap<NodeId, (bool, BTreeMap<NodeId, Address>)> = BTreeMap::new();
         for ((node, resource), case) in &self.cases {
@@ -293,6 +295,7 @@ impl Health {
 
     /// Notes which apps have to leave a blocklisted node: those that complain. The others work
     /// there.
+    #[inline]
     fn displace(&mut self, now: Time, state: &State) {
         self.complaints.retain(|_, (at, _)| now.since(*at) < CHECKED_FOR);
         for id in self.complaints.keys() {
@@ -348,6 +351,7 @@ impl Health {
     }
 
     /// Forgets the apps that have ended, and the workers that the state has forgotten.
+    #[inline]
     pub(super) fn retain(&mut self, running: &BTreeSet<AppId>, state: &State) {
         let is_known = |node: &NodeId| state.worker(*node).is_some();
         self.probe_ports.retain(|node, _| is_known(node));

@@ -34,6 +34,7 @@ fn node_of_master(app: &App) -> Option<NodeId> {
 /// Moves an app master away from a blocklisted node, or an executor back to a node that has
 /// returned. It does nothing if this change already concerns an app, because that may need the same
 /// room. Pass the result to [`Health::returned`].
+#[inline]
 pub(in crate::master::duties) fn move_one(view: &View<'_>, change: &mut Change) -> Option<Return> {
     if !change.delta.apps.is_empty() {
         return None;
@@ -90,6 +91,7 @@ pub(in crate::master::duties) struct Return {
 
 impl Health {
     /// No more processes return than had left, so the moves end with any strategy.
+    #[inline]
     pub(in crate::master::duties) fn returned(&mut self, Return { app, node, moved }: Return) {
         if let Some(left @ 2..) = self.displaced.remove(&(app, node)).filter(|_| moved) {
             self.displaced.insert((app, node), left - 1);

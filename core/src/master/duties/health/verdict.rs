@@ -40,6 +40,7 @@ pub(super) type Verdicts = BTreeMap<(NodeId, Resource), Verdict>;
 impl Results {
     /// The hosts in `blamed` are known to have trouble with ports, so a failure between one of them
     /// and another host says nothing about the other one.
+    #[inline]
     pub(super) fn judge(
         &self,
         blamed: &BTreeSet<NodeId>,

@@ -56,6 +56,7 @@ pub(in crate::master::duties) fn awaits_executors(view: &View<'_>, id: AppId, ap
 /// Gives the executors of an app that stops with this change to the version that replaces a
 /// part of it. In a later change it would be too late, because the workers end the processes of
 /// an app that has ended. False if there is nothing to give.
+#[inline]
 pub(super) fn hand_over(view: &View<'_>, id: AppId, app: &App, change: &mut Change) -> bool {
     let Some(old) = app.submission().after else { return false };
     let Some(before) = view.state.app(old).filter(|before| takes_over(app, before)) else {

@@ -145,6 +145,7 @@ fn occupants(workers: &Workers, state: &State) -> BTreeSet<(NodeId, ProcessId)> 
 impl Room {
     /// The room on all workers that are not silent. The processes of the app `without` do not
     /// count, and nothing is reserved for it.
+    #[inline]
     pub(in crate::master::duties) fn new(
         view: &View<'_>,
         change: &Change,
@@ -215,6 +216,7 @@ impl Room {
 
     /// Places processes, like [`Scheduler::place`]. A blocklisted worker gets only those that no
     /// other worker could ever run.
+    #[inline]
     pub(in crate::master::duties) fn place(
         &mut self,
         requests: &[Request],
@@ -240,6 +242,7 @@ impl Room {
 
     /// Only the versions of an app get what is reserved for it. They come first, because the others
     /// may use what they leave.
+    #[inline]
     fn fill(&mut self, requests: &[Request], scheduler: &Scheduler) -> Vec<Answer> {
         let mut answers = vec![Answer::default(); requests.len()];
         let mut others = Vec::new();
@@ -280,6 +283,7 @@ impl Room {
 
     /// Reserves room for each version of an app that may start next. Only one of them will, so they
     /// share it.
+    #[inline]
     fn reserve(&mut self, at: usize) {
         let Takeover { next, taken, reserved, .. } = &mut self.takeovers[at];
         for requests in next.iter() {

@@ -94,6 +94,7 @@ pub(in crate::master::duties) fn call_off<F: Faults>(
 
 /// Why a new version of a running app would have fewer processes than it wants, even after the
 /// old ones have ended. None if there is room.
+#[inline]
 fn missing_room(view: &View<'_>, old: AppId, spec: &AppSpec, change: &Change) -> Option<String> {
     let app = view.state.app(old).filter(|app| app.outcome.is_none())?;
     let submission = Submission { spec: spec.clone(), ..Submission::default() };
