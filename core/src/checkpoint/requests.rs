@@ -88,6 +88,7 @@ impl<P> Requests<P> {
         open.tries = open.tries.saturating_add(1);
         open.retry_at = None;
         out.push(Effect::Store { token, request: open.request.clone() });
+        assert!(self.open.last().is_none_or(|(last, _)| *last < token), "a token is issued once");
         self.open.push((token, open));
     }
 
