@@ -18,8 +18,13 @@ use gear_tests::released::{LATER_RELEASES, RELEASES_WITH_FILES, SECOND, correcte
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+#[path = "../../upgrade/pages.rs"]
+#[expect(dead_code, reason = "its `main` is for the program")]
+mod pages;
+
 const JOB: &str = env!("CARGO_BIN_EXE_job_released");
 const LARGE: &str = env!("CARGO_BIN_EXE_job_released_large");
+const PAGES: &str = env!("CARGO_BIN_EXE_job_released_pages");
 const OPERATORS: &str = env!("CARGO_BIN_EXE_job_operators");
 
 /// A folder with the files of a fixture.
@@ -60,7 +65,7 @@ fn messages_of_the_releases_are_read_and_written_unchanged() {
         fs::read_to_string(path).expect("the fixture is there")
     };
     let messages =
-        ["", "de59f94f/", "137cd92b/"].map(|it| read(&format!("{it}messages.txt"))).concat();
+        ["", "de59f94f/", "137cd92b/", "1bc25d99/"].map(|it| read(&format!("{it}messages.txt"))).concat();
     for line in messages.lines() {
         println!("{line}");
         let (name, digits) = line.split_once(' ').expect("a name and a value");
@@ -207,6 +212,39 @@ fn large_state_a_position_of_the_kit_and_staged_output_of_the_fourth_release_con
         let whole = String::from_utf8(whole.expect("`gzip` can be started").stdout);
         assert!(text(&mut whole.expect("it is text").lines().map(str::to_owned)) == numbers);
     }
+}
+
+/// What the job `pages` emits when it has all numbers.
+const SUMS_OF_PAGES: [u64; 4] = [179_400, 179_700, 180_000, 180_300];
+
+#[test]
+fn pages_followed_files_and_the_quarantine_of_the_fifth_release_continue() {
+    let room = room(PAGES, "1bc25d99/pages");
+    fs::rename(room.path("later"), room.path("in/later")).expect("the fixture has more input");
+    let mut job = room.start(&["--parallelism=3", "--memory=64M", "--quarantine=refused"]);
+    let numbers = |folder| {
+        let mut found: Vec<u64> = room.lines(folder).iter().flat_map(|it| it.parse()).collect();
+        found.sort_unstable();
+        found
+    };
+    let has_all = job.wait_until(|| visible(&room, "out/sums").len() >= SUMS_OF_PAGES.len());
+    assert!(has_all, "{}", job.kill().err);
+    job.interrupt();
+    let _ = job.wait();
+    assert_eq!(numbers("out/sums"), SUMS_OF_PAGES);
+    assert_eq!(numbers("out/numbers"), Vec::from_iter((0..1_200).filter(|it| *it != 7)));
+    assert!(matches!(&room.lines("refused")[..], [line] if line.contains("seven")));
+}
+
+#[test]
+fn a_capture_of_the_fifth_release_runs_in_a_test() {
+    let room = room(PAGES, "1bc25d99/pages");
+    let setup = gear_node::testing::Harness::setup(pages::job).capture(room.path("capture"));
+    let mut test = setup.output("sums").start().expect("the capture fits its job");
+    test.epoch();
+    let mut sums = test.output::<u64>("sums");
+    sums.sort_unstable();
+    assert_eq!(sums, SUMS_OF_PAGES);
 }
 
 fn assert_each_once(lines: &[String], last: u32) {
