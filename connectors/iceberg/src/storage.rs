@@ -1,11 +1,11 @@
 //! The files of a table: in an object store, or on a disk that all processes share.
 
 use std::fs;
-use std::io::Write as _;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use gear_connectors::internal::durable::{self, SHARED_FILE, SHARED_FOLDER};
 use gear_connectors::internal::objects;
 use gear_connectors::kit::Failure;
 use gear_core::effect::{IoError, IoErrorKind};
@@ -43,12 +43,8 @@ pub(crate) async fn create(url: String, bytes: Vec<u8>) -> Result<(), Failure> {
         }
         Place::File(path) => {
             let folder = path.parent().unwrap_or(path);
-            let written = fs::create_dir_all(folder).and_then(|()| {
-                let mut file = fs::File::create_new(path)?;
-                file.write_all(&bytes)?;
-                file.sync_all()?;
-                folder.ancestors().take(2).try_for_each(|it| fs::File::open(it)?.sync_all())
-            });
+            let written = durable::create_folder(folder, SHARED_FOLDER)
+                .and_then(|()| durable::write(path, &bytes, SHARED_FILE));
             written.map_err(on(&url))
         }
     }

@@ -3,6 +3,7 @@
 //! rely on, so these never ask which file system they are on. A file system knows no connector.
 
 mod absent;
+pub mod durable;
 pub(crate) mod hdfs;
 pub(crate) mod hidden;
 pub(crate) mod identity;

@@ -51,24 +51,23 @@ impl QuarantineGroup {
 
 const MAGIC: &[u8; 6] = b"GQRN\x01\x00";
 
+/// Stands before the CRC32C with which an object ends. The releases have written neither, and
+/// ignore both.
+const CHECKSUM_MARK: &[u8; 4] = b"GQCK";
+
 /// The content of a quarantine object.
-///
-/// # Panics
-/// Never: plain data encodes.
 #[must_use]
 pub fn encode(entries: &[Quarantined]) -> Vec<u8> {
-    let mut bytes = MAGIC.to_vec();
-    bytes.extend(postcard::to_allocvec(entries).expect("plain data encodes"));
-    bytes
+    encode_with_layouts(entries, &Layouts::default())
 }
 
 /// The content of a quarantine object, with the fields of its records behind them. Releases that
 /// do not know these stop reading after the records.
 pub(crate) fn encode_with_layouts(entries: &[Quarantined], layouts: &Layouts) -> Vec<u8> {
-    let mut bytes = encode(entries);
-    if !layouts.fields.is_empty() {
-        bytes.extend(postcard::to_allocvec(&layouts.fields).expect("plain data encodes"));
-    }
+    let bytes = postcard::to_extend(&(entries, &layouts.fields), MAGIC.to_vec());
+    let mut bytes = bytes.expect("plain data encodes");
+    let sum = crc32c::crc32c(&bytes);
+    bytes.extend(CHECKSUM_MARK.iter().chain(&sum.to_le_bytes()));
     bytes
 }
 
@@ -86,12 +85,23 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Quarantined>, String> {
 /// A text, if the bytes are not such an object.
 pub fn decode_with_layouts(bytes: &[u8]) -> Result<(Vec<Quarantined>, Layouts), String> {
     let Some(content) = bytes.strip_prefix(MAGIC) else {
-        return Err("is not a quarantine object of this version".into());
+        return Err("is damaged, or is not a quarantine object of this version".into());
     };
-    let (entries, rest) = postcard::take_from_bytes(content)
-        .map_err(|error| alloc::format!("is damaged: {error}"))?;
-    // The records are whole without their layouts, which only help to show them.
-    Ok((entries, Layouts { fields: postcard::from_bytes(rest).unwrap_or_default() }))
+    let damaged = |error: postcard::Error| alloc::format!("is damaged: {error}");
+    let (entries, rest) = postcard::take_from_bytes(content).map_err(damaged)?;
+    if rest.is_empty() {
+        return Ok((entries, Layouts::default()));
+    }
+    let (fields, rest) = postcard::take_from_bytes(rest).map_err(damaged)?;
+    let layouts = Layouts { fields };
+    let sum = crc32c::crc32c(&bytes[..bytes.len() - rest.len()]).to_le_bytes();
+    // A release has written layouts only if there were some.
+    let is_released = rest.is_empty() && !layouts.fields.is_empty();
+    if is_released || rest.strip_prefix(CHECKSUM_MARK) == Some(&sum) {
+        Ok((entries, layouts))
+    } else {
+        Err("is damaged: its checksum does not fit".into())
+    }
 }
 
 /// The warnings of a task about the records that it has quarantined since its start.
@@ -160,7 +170,23 @@ mod tests {
         // This is how both releases read an object.
         let released: Vec<Quarantined> = postcard::from_bytes(&object[MAGIC.len()..]).unwrap();
         assert_eq!(released, entries);
-        assert_eq!(decode(&object[..object.len() - 1]), Ok(entries.to_vec()));
+    }
+
+    #[test]
+    fn damage_never_gives_other_records_and_released_objects_need_no_checksum() {
+        let entry = Quarantined { bytes: [7; 40].into(), ..Quarantined::default() };
+        let entries = [entry.clone(), entry];
+        let object = encode(&entries);
+        let is_harmless = |bytes: &[u8]| decode(bytes).ok().is_none_or(|it| it == entries);
+        for at in 0..object.len() {
+            let (mut flipped, mut zeroed) = (object.clone(), object.clone());
+            flipped[at] ^= 1;
+            zeroed[at..].fill(0);
+            assert!(decode(&flipped).is_err(), "{at}");
+            assert!(is_harmless(&zeroed) && is_harmless(&object[..at]), "{at}");
+        }
+        let released = postcard::to_extend(&entries[..], MAGIC.to_vec()).unwrap();
+        assert_eq!(decode(&released), Ok(entries.to_vec()));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 pub mod api;
 pub mod binaries;
+mod checked_json;
 pub mod cli;
 pub mod client;
 mod disk;

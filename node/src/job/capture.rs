@@ -3,14 +3,13 @@
 //! It only reads the checkpoint store, and takes no lock. So the app may be running.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Command};
 use gear_connectors::driver::Registry;
+use gear_connectors::internal::durable::{self, PRIVATE_FILE, SHARED_FOLDER};
 use gear_core::api::SourceContext;
 use gear_core::capture::{Capture, FILE, Recorder, Stop};
 use gear_core::checkpoint::history::settle;
@@ -227,13 +226,8 @@ async fn last_epoch(store: &dyn ObjectStore) -> Result<Option<(String, EpochReco
 
 /// The file appears whole or not at all. It has the data of users, so only its owner may read it.
 fn write(folder: &Path, bytes: &[u8]) -> io::Result<()> {
-    fs::create_dir_all(folder)?;
-    let staged = folder.join(format!(".{FILE}.{}", std::process::id()));
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&staged)?;
-    let written = file.write_all(bytes).and_then(|()| file.sync_all());
-    written.and_then(|()| fs::rename(&staged, folder.join(FILE))).inspect_err(|_| {
-        let _ = fs::remove_file(&staged);
-    })
+    durable::create_folder(folder, SHARED_FOLDER)?;
+    durable::write(&folder.join(FILE), bytes, PRIVATE_FILE)
 }
 
 #[cfg(test)]

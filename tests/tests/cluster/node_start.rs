@@ -111,6 +111,7 @@ fn a_node_can_be_told_to_end_while_its_former_address_does_not_answer() {
     let path = cluster.path("node-0/identity.json");
     let identity = fs::read_to_string(&path).expect("it is there");
     let moved = identity.replace(&cluster.serves(0).to_string(), &at);
+    let moved: String = moved.split_inclusive('\n').filter(|it| !it.contains("crc32c")).collect();
     fs::write(&path, moved).expect("it can be written");
     silent.set_nonblocking(true).expect("it is a socket");
     cluster.start_node(0);

@@ -64,8 +64,9 @@ fn messages_of_the_releases_are_read_and_written_unchanged() {
         let path = gear_tests::root().join("tests/fixtures/released").join(name);
         fs::read_to_string(path).expect("the fixture is there")
     };
-    let messages =
-        ["", "de59f94f/", "137cd92b/", "1bc25d99/"].map(|it| read(&format!("{it}messages.txt"))).concat();
+    let messages = ["", "de59f94f/", "137cd92b/", "1bc25d99/"]
+        .map(|it| read(&format!("{it}messages.txt")))
+        .concat();
     for line in messages.lines() {
         println!("{line}");
         let (name, digits) = line.split_once(' ').expect("a name and a value");

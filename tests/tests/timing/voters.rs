@@ -252,7 +252,7 @@ fn the_first_node_returns_to_its_cluster_after_its_whole_data_folder_was_lost() 
         let stored = fs::read_to_string(cluster.data(2).join("identity.json"));
         stored.is_ok_and(|it| it.contains("\"formed\": true"))
     });
-    let obstacle = cluster.data(2).join("identity.new");
+    let obstacle = cluster.data(2).join(".identity.json.new");
     fs::create_dir(&obstacle).expect("it is ours");
     for masters in 2..=MASTERS {
         let set = all[..masters].join(",");

@@ -17,6 +17,7 @@ use gear_core::api::Files;
 use gear_core::api::sink::describe;
 
 use super::failed;
+use crate::fs::durable::{self, SHARED_FOLDER};
 
 /// The name under which [`Files::service`] offers the [`Claims`].
 pub(super) const SERVICE: &str = "output folders";
@@ -121,7 +122,7 @@ impl Claims {
         let mut made: Vec<PathBuf> = staged.ancestors().map(Path::to_owned).collect();
         made.retain(|it| !it.as_os_str().is_empty() && !it.exists());
         loop {
-            if let Err(error) = fs::create_dir_all(&staged) {
+            if let Err(error) = durable::create_folder(&staged, SHARED_FOLDER) {
                 return cannot(&error);
             }
             match lock(&path, &owner) {

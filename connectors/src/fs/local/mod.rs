@@ -16,6 +16,7 @@ use rustix::fs::{CWD, RenameFlags, major, minor, renameat_with};
 use rustix::io::Errno;
 
 use crate::fs::ONCE;
+use crate::fs::durable::{self, SHARED_FOLDER};
 use crate::fs::identity;
 use crate::fs::io_error;
 use crate::fs::stale_copies::Continued;
@@ -544,17 +545,9 @@ fn create(path: &str) -> Result<File, IoError> {
 /// Creates the folders above a file, durably.
 fn create_parent(path: &str) -> Result<(), IoError> {
     let parent = parent(path);
-    let missing: Vec<&Path> = parent.ancestors().take_while(|it| !it.exists()).collect();
-    let created = fs::create_dir_all(parent);
-    created.map_err(|error| {
+    durable::create_folder(parent, SHARED_FOLDER).map_err(|error| {
         in_the_way(path).unwrap_or_else(|| failed(&parent.to_string_lossy(), &error))
-    })?;
-    for folder in missing {
-        if let Some(above) = folder.to_str() {
-            sync_parent(above)?;
-        }
-    }
-    Ok(())
+    })
 }
 
 /// The error of a file that has the name of one of the folders above this path.
@@ -564,16 +557,12 @@ fn in_the_way(path: &str) -> Option<IoError> {
 }
 
 fn parent(path: &str) -> &Path {
-    match Path::new(path).parent() {
-        Some(parent) if parent != Path::new("") => parent,
-        _ => Path::new("."),
-    }
+    durable::folder_of(Path::new(path))
 }
 
 fn sync_parent(path: &str) -> Result<(), IoError> {
-    let folder = parent(path);
-    let result = File::open(folder).and_then(|folder| folder.sync_all());
-    result.map_err(|error| failed(&folder.to_string_lossy(), &error))
+    let synced = durable::sync_name(Path::new(path));
+    synced.map_err(|error| failed(&parent(path).to_string_lossy(), &error))
 }
 
 fn copy_prefix(from: &str, to: &str, len: u64, crc: u32) -> Result<(), IoError> {

@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use gear_connectors::internal::durable;
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::Handle;
 use tokio::task::{JoinError, spawn_blocking};
@@ -411,14 +412,12 @@ impl Upload {
         let path = self.path.clone();
         let failed = |error: io::Error| BinaryError::of(&path, error);
         let content = self.content.take().ok_or_else(|| self.given_up())?;
-        content.file.sync_all().map_err(failed)?;
         drop(content.file);
         elf::check(&path)?;
         let hash = content.hasher.finalize().to_vec();
         let folder: &Path = &self.binaries.0.folder;
         let kept = folder.join(Binaries::name(&hash));
-        fs::rename(&path, kept).map_err(failed)?;
-        File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
+        durable::rename(&path, &kept).map_err(failed)?;
         Ok(hash)
     }
 }

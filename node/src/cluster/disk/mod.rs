@@ -7,12 +7,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use gear_connectors::internal::durable;
 use gear_core::host::process::{DiskReply, DiskRequest};
 use redb::{Builder, Database, DatabaseError, ReadableTable as _, StorageError, TableDefinition};
 use tokio::task::spawn_blocking;
 
 use crate::cluster::server::advice::advice;
-use crate::cluster::server::folder::write_whole;
 
 #[cfg(test)]
 mod tests;
@@ -74,6 +74,9 @@ impl NodeDisk {
     /// Opens the file, or creates an empty one. The whole file is read and checked, so that a
     /// damaged one is refused.
     pub(crate) fn open(path: &Path) -> Result<Self, DiskError> {
+        if matches!(path.try_exists(), Ok(false)) {
+            create(path)?;
+        }
         let database = Some(open(path)?);
         Ok(Self { database, path: path.into(), first_write: None })
     }
@@ -132,6 +135,16 @@ fn failure(path: &Path, reason: &str) -> String {
     format!("{}: {reason}; make room or repair the disk", path.display())
 }
 
+/// Creates an empty database under another name first. A power cut while redb writes its first
+/// pages would leave a file that looks damaged.
+fn create(path: &Path) -> Result<(), DiskError> {
+    let staged = durable::staged_path(path);
+    // If a leftover cannot be removed, the next call says why.
+    let _ = fs::remove_file(&staged);
+    drop(open(&staged)?);
+    durable::rename(&staged, path).map_err(|error| DiskError::Unusable { path: path.into(), error })
+}
+
 /// Opens the file, or creates an empty one.
 fn open(path: &Path) -> Result<Database, DiskError> {
     let damaged = |reason: String| DiskError::Damaged { path: path.into(), reason };
@@ -166,7 +179,7 @@ fn open(path: &Path) -> Result<Database, DiskError> {
 /// content that never reached the disk and would be lost with the power. So this first replaces the
 /// file by a durable copy of what it shows.
 fn open_again(path: &Path) -> Result<Database, DiskError> {
-    let copied = fs::read(path).and_then(|content| write_whole(path, &content, 0o644));
+    let copied = fs::read(path).and_then(|content| durable::write(path, &content, 0o644));
     copied.map_err(|error| DiskError::Unusable { path: path.into(), error })?;
     open(path)
 }
@@ -203,5 +216,8 @@ fn write(database: &Database, entries: Vec<(String, Option<Vec<u8>>)>) -> Result
             changed.map_err(|error| text(&error))?;
         }
     }
-    transaction.commit().map_err(|error| text(&error))
+    transaction.commit().map_err(|error| text(&error))?;
+    // After a crash, redb takes a last commit with a wrong checksum for an interrupted one, and
+    // returns to the commit before in silence. Behind an empty commit, both have these entries.
+    database.begin_write().map_err(|error| text(&error))?.commit().map_err(|error| text(&error))
 }

@@ -55,7 +55,7 @@ async fn fails(disk: &mut NodeDisk, request: DiskRequest) {
 async fn nothing_is_written_after_a_failure_until_the_file_was_read_again() {
     let folder = TempDir::new().expect("there is a folder");
     let path = folder.path().join("masters.redb");
-    let (marks, staged) = (folder.path().join("marks"), folder.path().join("masters.new"));
+    let (marks, staged) = (folder.path().join("marks"), folder.path().join(".masters.redb.new"));
     let mark = marks.join("formed");
     let marked = mark.clone();
     let disk = NodeDisk::open(&path).expect("it can be made");
@@ -101,4 +101,43 @@ fn a_file_that_has_changed_is_refused_by_name() {
     }
     fs::write(&path, intact).expect("it can be written");
     NodeDisk::open(&path).expect("the intact copy is taken");
+}
+
+#[test]
+fn no_flipped_bit_undoes_the_last_write_of_a_node_that_was_killed() {
+    const PAGE: usize = 4_096;
+    let folder = TempDir::new().expect("there is a folder");
+    let (path, copy) = (folder.path().join("masters.redb"), folder.path().join("copy"));
+    let disk = NodeDisk::open(&path).expect("it can be made");
+    let database = disk.database.as_ref().expect("it is open");
+    let [before, after] = ["running", "killed"].map(|state| {
+        write(database, vec![("app".into(), Some(state.into()))]).expect("it can be written");
+        fs::read(&path).expect("it can be read")
+    });
+    let has_changed = |at: &usize| before.get(*at..at + PAGE) != after.get(*at..at + PAGE);
+    let pages = (PAGE..after.len()).step_by(PAGE).filter(has_changed).map(|at| at + 30);
+    // The header says which of its two commits is the last one, and has their roots.
+    let mut refused = 0;
+    for at in pages.chain([9]).chain((64..320).step_by(24)) {
+        let mut flipped = after.clone();
+        flipped[at] ^= 1;
+        fs::write(&copy, flipped).expect("it can be written");
+        match open(&copy) {
+            Ok(found) => {
+                assert_eq!(load(&found), Ok(vec![("app".into(), "killed".into())]), "{at}")
+            }
+            Err(DiskError::Damaged { .. }) => refused += 1,
+            Err(error) => panic!("byte {at}: {error}"),
+        }
+    }
+    assert!(refused > 0, "no page with the entry was damaged");
+}
+
+#[test]
+fn a_database_whose_creation_was_cut_off_is_made_again() {
+    let folder = TempDir::new().expect("there is a folder");
+    let path = folder.path().join("masters.redb");
+    fs::write(durable::staged_path(&path), [0; 8_192]).expect("it can be written");
+    NodeDisk::open(&path).expect("it is not damaged");
+    assert_eq!(fs::read_dir(folder.path()).expect("it can be listed").count(), 1);
 }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use gear_connectors::internal::durable::{self, SHARED_FILE};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SerialNumber,
@@ -224,9 +225,7 @@ fn write(
 ) -> Result<CertificateFiles, CertificateError> {
     write_secret(&made.key, key.serialize_pem().as_bytes())?;
     let error = |error| TokenError::Unusable { path: made.certificate.clone(), error };
-    let staged = made.certificate.with_extension("new");
-    let written = fs::write(&staged, certificate);
-    written.and_then(|()| fs::rename(&staged, &made.certificate)).map_err(error)?;
+    durable::write(&made.certificate, certificate.as_bytes(), SHARED_FILE).map_err(error)?;
     Ok(made)
 }
 

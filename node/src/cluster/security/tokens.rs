@@ -1,12 +1,13 @@
 //! The tokens of users and nodes, and their roles.
 
 use std::fs;
-use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock};
 use std::time::{Duration, Instant, SystemTime};
 
+use gear_connectors::internal::durable::{self, PRIVATE_FILE, PRIVATE_FOLDER};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -14,6 +15,7 @@ use subtle::ConstantTimeEq as _;
 use utoipa::ToSchema;
 
 use super::{hex, random, unhex};
+use crate::cluster::checked_json;
 
 /// The prefix of all tokens, by which secret scanners can find a leaked one.
 const PREFIX: &str = "gear_";
@@ -125,6 +127,9 @@ struct StoredToken {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Content {
+    /// The field of [`checked_json`].
+    #[serde(default, rename = "crc32c", skip_serializing)]
+    _checksum: Option<String>,
     tokens: Vec<StoredToken>,
 }
 
@@ -153,8 +158,7 @@ impl TokenFile {
             text => text?,
         };
         let damaged = |reason: String| TokenError::Damaged { path: path.clone(), reason };
-        let content: Content =
-            serde_json::from_str(&text).map_err(|error| damaged(error.to_string()))?;
+        let content: Content = checked_json::decode(text.as_bytes()).map_err(damaged)?;
         if content.tokens.len() > TOKENS_MAX {
             return Err(damaged(format!("it has more than {TOKENS_MAX} tokens")));
         }
@@ -167,7 +171,12 @@ impl TokenFile {
     }
 
     fn write(&self, tokens: Vec<StoredToken>) -> Result<(), TokenError> {
-        let text = serde_json::to_vec_pretty(&Content { tokens }).expect("plain data");
+        let content = Content { tokens, ..Content::default() };
+        // Nodes of the releases refuse a file with a checksum, and may still get this one.
+        let text = match fs::read(&self.0).is_ok_and(|old| !checked_json::has_checksum(&old)) {
+            true => serde_json::to_vec_pretty(&content).expect("plain data"),
+            false => checked_json::encode(&content),
+        };
         write_secret(&self.0, &text)
     }
 
@@ -244,26 +253,14 @@ pub fn read_secret(path: &Path) -> Result<String, TokenError> {
     Ok(text)
 }
 
-/// Writes a file that no other user can read. The file is replaced as a whole or not at all.
+/// Writes a file that no other user can read, atomically and durably.
 ///
 /// # Errors
 /// What the operating system says.
 pub fn write_secret(path: &Path, content: &[u8]) -> Result<(), TokenError> {
-    let unusable = |error| TokenError::Unusable { path: path.into(), error };
-    if let Some(folder) = path.parent().filter(|it| !it.as_os_str().is_empty()) {
-        let mut maker = fs::DirBuilder::new();
-        std::os::unix::fs::DirBuilderExt::mode(&mut maker, 0o700);
-        maker.recursive(true).create(folder).map_err(unusable)?;
-    }
-    let staged = path.with_extension("new");
-    let write = || {
-        let mut options = fs::OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&staged)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&staged, path)
-    };
-    write().map_err(unusable)
+    durable::create_folder(path.parent().unwrap_or(path), PRIVATE_FOLDER)
+        .and_then(|()| durable::write(path, content, PRIVATE_FILE))
+        .map_err(|error| TokenError::Unusable { path: path.into(), error })
 }
 
 fn digest(token: &str) -> [u8; 32] {
@@ -569,6 +566,20 @@ mod tests {
             let error = Access::new(Some(file.clone()), None, false).expect_err("it is damaged");
             assert!(error.to_string().contains("damaged"), "{error}");
         }
+    }
+
+    #[test]
+    fn a_changed_file_is_refused_and_that_of_a_release_stays_without_a_checksum() {
+        let (_folder, file) = file();
+        file.create("one", Role::Viewer).expect("it is made");
+        let text = fs::read_to_string(&file.0).expect("it is there");
+        fs::write(&file.0, text.replace("one", "onf")).expect("it is ours");
+        assert!(file.list().expect_err("a bit has flipped").to_string().contains("checksum"));
+        let released: String = text.lines().filter(|line| !line.contains("crc32c")).collect();
+        fs::write(&file.0, released).expect("it is ours");
+        file.create("two", Role::Admin).expect("it is made");
+        assert_eq!(file.list().expect("it is whole").len(), 2);
+        assert!(!fs::read_to_string(&file.0).expect("it is there").contains("crc32c"));
     }
 
     #[test]

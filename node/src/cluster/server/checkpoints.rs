@@ -8,14 +8,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use gear_connectors::internal::durable;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::FIRST_LISTEN;
-use super::folder::{Identity, write_whole};
+use super::folder::Identity;
 use super::listening::Listening;
 use super::stored::StoredIdentity;
+use crate::cluster::checked_json;
 use crate::cluster::gossip::{Gossip, NodeInfo};
 use crate::cluster::security::{hex, random};
 use crate::job::drivers::store::{CheckpointStore, StoreError};
@@ -212,8 +214,8 @@ pub(super) async fn check(
     if id != used
         && let Some(id) = id.clone()
     {
-        let text = serde_json::to_vec(&UsedStore { url, id }).expect("plain data");
-        if let Err(error) = write_whole(&path, &text, 0o644) {
+        let text = checked_json::encode(&UsedStore { url, id });
+        if let Err(error) = durable::write(&path, &text, 0o644) {
             tracing::warn!(target: "gear", "{}: {error}", path.display());
         }
     }
@@ -231,7 +233,15 @@ fn unanswered(url: &str, reason: &str, used: Option<String>) -> Option<String> {
 
 /// The store that this node has used last; none if it does not know one.
 fn read(path: &Path) -> Option<UsedStore> {
-    serde_json::from_slice(&fs::read(path).ok()?).ok()
+    let warn = |reason: &String| {
+        tracing::warn!(
+            target: "gear",
+            "{} is damaged ({reason}), so this node cannot tell whether its checkpoint store is \
+             the one that it had; it writes the file again",
+            path.display()
+        );
+    };
+    checked_json::decode(&fs::read(path).ok()?).inspect_err(warn).ok()
 }
 
 /// The ids of the stores that the other nodes of the cluster use.

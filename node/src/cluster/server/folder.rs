@@ -4,14 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use gear_connectors::internal::durable::{self, PRIVATE_FOLDER, SHARED_FOLDER};
 use gear_core::control::Address;
 use gear_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::advice::advice;
+use crate::cluster::checked_json;
 
 /// The version of the folder's layout.
 const LAYOUT: u32 = 1;
@@ -144,8 +145,8 @@ impl DataFolder {
         };
         // The master stores secrets of apps there, and jobs their state. The folders above it may
         // also serve others.
-        fs::create_dir_all(root.parent().unwrap_or(root))
-            .and_then(|()| fs::DirBuilder::new().recursive(true).mode(0o700).create(root))
+        durable::create_folder(root.parent().unwrap_or(root), SHARED_FOLDER)
+            .and_then(|()| durable::create_folder(root, PRIVATE_FOLDER))
             .map_err(|error| unusable(root, error))?;
         // The path must be absolute, because child processes get paths in the folder and may have
         // another working folder.
@@ -157,8 +158,7 @@ impl DataFolder {
             [("binaries", 0o755), ("logs", 0o755), ("checkpoints", 0o755), ("secrets", 0o700)]
         {
             let path = root.join(name);
-            let made = fs::DirBuilder::new().recursive(true).mode(mode).create(&path);
-            made.map_err(|error| unusable(&path, error))?;
+            durable::create_folder(&path, mode).map_err(|error| unusable(&path, error))?;
         }
         Ok(Self { root, _lock: lock })
     }
@@ -219,8 +219,7 @@ impl DataFolder {
             }
         };
         let damaged = |reason: String| FolderError::Damaged { path: path.clone(), reason };
-        let identity: Identity =
-            serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
+        let identity: Identity = checked_json::decode(&text).map_err(damaged)?;
         if identity.layout == LAYOUT {
             Ok(Some(identity))
         } else {
@@ -234,32 +233,13 @@ impl DataFolder {
     /// Stores the identity durably; a crash leaves either the old or the new one.
     pub(crate) fn write_identity(&self, identity: &Identity) -> Result<(), FolderError> {
         let path = self.root.join("identity.json");
-        let text = serde_json::to_vec_pretty(identity).expect("an identity is plain data");
-        write_whole(&path, &text, 0o644).map_err(|error| FolderError::Unusable {
+        let text = checked_json::encode(identity);
+        durable::write(&path, &text, 0o644).map_err(|error| FolderError::Unusable {
             folder: self.root.clone(),
             path,
             error,
         })
     }
-}
-
-/// Replaces a file durably: after a crash it has either the old or the new content.
-pub(crate) fn write_whole(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let folder = path.parent().unwrap_or_else(|| Path::new("."));
-    let staged = path.with_extension("new");
-    let stage = || {
-        let mut file =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&staged)?;
-        file.write_all(content)?;
-        file.sync_all()
-    };
-    if let Err(error) = stage() {
-        // On a full disk, a part of the content must not take the room that is left.
-        let _ = fs::remove_file(&staged);
-        return Err(error);
-    }
-    fs::rename(&staged, path)?;
-    File::open(folder)?.sync_all()
 }
 
 /// Takes the lock, or returns the number of the process that has it.
@@ -311,7 +291,9 @@ mod tests {
         folder.write_identity(&identity).expect("it can be written");
         assert_eq!(folder.identity().expect("it can be read"), Some(identity));
         let path = folder.root().join("identity.json");
+        let flipped = fs::read_to_string(&path).expect("it is there").replace("7400", "7401");
         for damage in [
+            &flipped,
             "",
             "{}",
             "{\"layout\": 2, \"node\": 1, \"life\": 1, \"formed\": true, \"voters\": {}}",

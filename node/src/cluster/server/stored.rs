@@ -76,7 +76,7 @@ mod tests {
         let voters = BTreeMap::from([(NodeId(2), Address("host-2:7400".into()))]);
         let learn = || stored.try_change(|identity| identity.voters.clone_from(&voters));
         // The file cannot be written beside the old one.
-        let staged = place.path().join("identity.new");
+        let staged = place.path().join(".identity.json.new");
         std::fs::create_dir(&staged).expect("it is ours");
         learn();
         assert!(stored.identity().voters.is_empty() && stored.failing.load(Ordering::Relaxed));

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use rustix::io::Errno;
 use rustix::process::{Pid, getpid, test_kill_process};
 
+use gear_connectors::internal::durable::{self, SHARED_FOLDER};
+
 use super::RunError;
 
 /// How long to wait for the lock: a process that is about to end may still hold it.
@@ -40,7 +42,7 @@ impl StateLock {
             folder: folder.into(),
             reason: error.to_string(),
         };
-        std::fs::create_dir_all(folder).map_err(unusable)?;
+        durable::create_folder(folder, SHARED_FOLDER).map_err(unusable)?;
         let path: PathBuf = folder.join("lock");
         let mut file = OpenOptions::new()
             .create(true)

@@ -7,9 +7,10 @@ mod tests;
 
 use std::borrow::Cow;
 use std::fs;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use gear_connectors::internal::durable::{self, ExportFile, SHARED_FOLDER};
 use gear_core::checkpoint::QuarantineIndex;
 use gear_core::checkpoint::history::settle;
 use gear_core::checkpoint::retention::QUARANTINE;
@@ -38,7 +39,7 @@ pub(crate) fn check(folder: &Path) -> Result<(), String> {
         let target = target.display();
         format!("{target}: {error}; correct this, or choose another folder with `--quarantine`")
     };
-    fs::create_dir_all(folder).map_err(failed)?;
+    durable::create_folder(folder, SHARED_FOLDER).map_err(failed)?;
     let is_new = !target.exists();
     // The file of an earlier run stays until there is a new one.
     fs::File::options().append(true).create(true).open(&target).map_err(failed)?;
@@ -49,9 +50,9 @@ pub(crate) fn check(folder: &Path) -> Result<(), String> {
 pub(crate) fn export(store: &dyn ObjectStore, folder: &Path) -> Result<Option<PathBuf>, String> {
     let target = folder.join(FILE);
     let failed = |error: io::Error| format!("{}: {error}", target.display());
-    fs::create_dir_all(folder).map_err(failed)?;
-    let mut file = BufWriter::new(fs::File::create(&target).map_err(failed)?);
-    write(store, &mut file)?.map_err(failed)?;
+    durable::create_folder(folder, SHARED_FOLDER).map_err(failed)?;
+    let mut file = ExportFile::create(&target).map_err(failed)?;
+    write(store, &mut file)?.and_then(|()| file.finish()).map_err(failed)?;
     Ok(Some(target))
 }
 

@@ -2,6 +2,7 @@
 
 mod architecture;
 mod deployment;
+mod durability;
 mod modules;
 mod references;
 mod style;

@@ -12,6 +12,7 @@ use std::{fs, io};
 
 use axum::Json;
 use axum::extract::State;
+use gear_connectors::internal::durable::{self, SHARED_FILE};
 use gear_core::control::AppStatus;
 use tokio::runtime::Handle;
 
@@ -21,6 +22,7 @@ use crate::cluster::api::http::extract::Forwarded;
 use crate::cluster::api::http::peers::OtherNodes;
 use crate::cluster::api::types::{AppDates, AppSummary};
 use crate::cluster::api::{Api, Backend};
+use crate::cluster::checked_json;
 
 /// Time limit for a node that is asked. People wait for the list of apps.
 const NODE_TIME_MAX: Duration = Duration::from_secs(1);
@@ -44,6 +46,12 @@ fn add(apps: &mut BTreeMap<u64, AppDates>, new: AppDates) {
     if apps.len() > APPS_MAX {
         apps.pop_first();
     }
+}
+
+/// The content of the file.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct StoredDates {
+    apps: Vec<AppDates>,
 }
 
 /// What a node has noted about the dates of apps. The notes survive its restart.
@@ -91,7 +99,11 @@ impl DateNotes {
     /// The notes in this file, which need not exist.
     pub(crate) fn open(path: PathBuf) -> Self {
         let read: io::Result<Vec<AppDates>> = match fs::read(&path) {
-            Ok(text) => serde_json::from_slice(&text).map_err(io::Error::other),
+            // The releases have stored only the list.
+            Ok(text) if text.starts_with(b"[") => serde_json::from_slice(&text).map_err(Into::into),
+            Ok(text) => checked_json::decode(&text)
+                .map(|StoredDates { apps }| apps)
+                .map_err(io::Error::other),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             Err(error) => Err(error),
         };
@@ -136,11 +148,8 @@ impl DateNotes {
         let _turn = self.0.storing.lock().unwrap_or_else(PoisonError::into_inner);
         self.0.is_due.store(false, Ordering::SeqCst);
         let Some(path) = &self.0.path else { return };
-        let text = serde_json::to_vec(&self.all()).expect("plain data");
-        // Only people need the dates, so a loss of power may cost them.
-        let staged = path.with_extension("new");
-        let stored = fs::write(&staged, text).and_then(|()| fs::rename(&staged, path));
-        if let Err(error) = stored {
+        let text = checked_json::encode(&StoredDates { apps: self.all() });
+        if let Err(error) = durable::write(path, &text, SHARED_FILE) {
             tracing::warn!(
                 target: "gear",
                 "{} cannot be written: {error}; after its next start, this node will not know when \
@@ -281,25 +290,32 @@ mod tests {
         let all = notes.all();
         assert_eq!((all[0].submitted_at, all[0].by.as_deref()), (Some(100), Some("anna")));
         assert_eq!(DateNotes::open(path.clone()).all(), all);
-        fs::write(&path, "{").expect("it is ours");
-        assert_eq!(DateNotes::open(path).all(), []);
+        let flipped = fs::read_to_string(&path).expect("it is there").replace("anna", "anne");
+        let released = serde_json::to_string(&all).expect("they are plain data");
+        for (text, expected) in [("{", &[][..]), (&flipped, &[]), (&released, &all)] {
+            fs::write(&path, text).expect("it is ours");
+            assert_eq!(DateNotes::open(path.clone()).all(), expected, "{text}");
+        }
     }
 
     #[tokio::test]
     async fn a_disk_that_does_not_answer_holds_up_no_request() {
         let folder = TempDir::new().expect("there is a folder");
         let notes = DateNotes::open(folder.path().join("apps.json"));
-        // A pipe blocks who writes to it until somebody reads.
-        let disk = folder.path().join("apps.new");
-        let made = std::process::Command::new("mkfifo").arg(&disk).status();
-        assert!(made.expect("there is the command").success());
+        // The next writer of a file waits for the lock of this one.
+        let path = folder.path().join("apps.json");
+        let writer = fs::File::create(durable::staged_path(&path)).expect("it is ours");
+        writer.lock().expect("it is free");
         for app in 1..=3 {
             notes.submitted(app, 100, "anna".into());
             assert_eq!(notes.all().len() as u64, app);
         }
-        let stored = fs::read(disk).expect("it is a pipe");
-        let stored: Vec<AppDates> = serde_json::from_slice(&stored).expect("they are notes");
-        assert!(!stored.is_empty(), "they are stored when the disk answers");
+        assert!(!path.exists());
+        drop(writer);
+        // They are stored when the disk answers.
+        while DateNotes::open(path.clone()).all() != notes.all() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 
     #[test]

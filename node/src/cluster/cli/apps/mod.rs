@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use gear_connectors::internal::durable::ExportFile;
 use gear_core::compat::JobArguments;
 use gear_core::time::EventTime;
 use serde::de::DeserializeOwned;
@@ -490,11 +491,12 @@ pub(super) async fn quarantine(
         let failed = |error: std::io::Error| {
             CliError::Failed(format!("{} cannot be written: {error}", file.display()))
         };
-        let mut written = std::fs::File::create(file).map_err(failed)?;
+        let mut written = ExportFile::create(file).map_err(failed)?;
         let keep = |chunk: &[u8]| {
             std::io::Write::write_all(&mut written, chunk).map_err(|error| error.to_string())
         };
         let count = client.receive(&format!("{path}/records"), keep).await?;
+        written.finish().map_err(failed)?;
         let done = Done { done: format!("{} in {}", bytes(count), file.display()) };
         return out.done(&done);
     }

@@ -4,10 +4,10 @@ mod files;
 
 use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use gear_connectors::internal::durable::{self, SHARED_FILE};
 use serde_json::json;
 use url::Url;
 
@@ -136,7 +136,7 @@ fn founders(certs: &Path, hosts: &[Host]) -> CliResult<Vec<Host>> {
     }
     let first = &hosts[..if hosts.len() >= MASTERS { MASTERS } else { 1 }];
     let lines: Vec<String> = first.iter().map(|host| format!("{host}\n")).collect();
-    fs::write(&path, lines.concat()).map_err(at(&path))?;
+    durable::write(&path, lines.concat().as_bytes(), SHARED_FILE).map_err(at(&path))?;
     Ok(first.to_vec())
 }
 
@@ -163,9 +163,8 @@ fn write_host(
     if let Some(environment) = environment {
         write("environment", environment)?;
     }
-    write("install", plan.installer().as_bytes())?;
     let installer = folder.join("install");
-    fs::set_permissions(&installer, fs::Permissions::from_mode(0o700)).map_err(at(&installer))?;
+    durable::write(&installer, plan.installer().as_bytes(), 0o700).map_err(at(&installer))?;
     let program = folder.join("gear-node");
     copy_this_program(&program).map_err(at(&program))
 }
@@ -175,11 +174,7 @@ fn copy_this_program(to: &Path) -> io::Result<()> {
     if fs::canonicalize(to).is_ok_and(|it| it == own) {
         return Ok(());
     }
-    // A copy over a link would empty the program itself.
-    if to.exists() {
-        fs::remove_file(to)?;
-    }
-    fs::hard_link(&own, to).or_else(|_| fs::copy(&own, to).map(drop))
+    durable::write(to, &fs::read(own)?, 0o755)
 }
 
 fn next_steps(plan: &Plan, what: &Setup, variables: &Path) -> Lines {

@@ -1,0 +1,180 @@
+//! The one way to put a file or a folder on a local disk so that it survives a power cut.
+//!
+//! A file needs two syncs: one for its content, and one of its folder for its name. The test `tidy`
+//! refuses other code that writes files, apart from those that a power cut may lose.
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+/// The mode of a file that others may read, as far as the umask allows.
+pub const SHARED_FILE: u32 = 0o666;
+/// The mode of a file that only its owner may read.
+pub const PRIVATE_FILE: u32 = 0o600;
+/// The mode of a folder that others may enter, as far as the umask allows.
+pub const SHARED_FOLDER: u32 = 0o777;
+/// The mode of a folder that only its owner may enter.
+pub const PRIVATE_FOLDER: u32 = 0o700;
+
+/// Creates a folder and the missing ones above it, all with this mode.
+pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
+    let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
+    let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
+    DirBuilder::new().recursive(true).mode(mode).create(path)?;
+    missing.into_iter().try_for_each(sync_name)
+}
+
+/// Creates or replaces a file atomically: after a crash it has the old content or the new one.
+pub fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+    let staged = staged_path(path);
+    let mut file = create_locked(&staged, mode)?;
+    file.write_all(content)
+        .and_then(|()| file.sync_all())
+        .and_then(|()| fs::rename(&staged, path))
+        // On a full disk, a part of the content must not take the room that is left.
+        .inspect_err(|_| drop(fs::remove_file(&staged)))?;
+    sync_name(path)
+}
+
+/// Gives a complete file its final name, which may be that of an older file.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    File::open(from)?.sync_all()?;
+    fs::rename(from, to)?;
+    sync_name(to)
+}
+
+/// The name that a file has until it is complete. A crash leaves at most this one behind.
+#[must_use]
+pub fn staged_path(path: &Path) -> PathBuf {
+    let mut name = OsString::from(".");
+    name.extend([path.file_name().unwrap_or_default(), ".new".as_ref()]);
+    path.with_file_name(name)
+}
+
+/// Syncs the folder that has the name of this file or folder.
+pub fn sync_name(path: &Path) -> io::Result<()> {
+    File::open(folder_of(path))?.sync_all()
+}
+
+/// The folder of a file, also of one whose path is only a name.
+pub(crate) fn folder_of(path: &Path) -> &Path {
+    path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
+}
+
+/// Creates a staged file. Its lock makes writers of the same path take turns, and tells a file that
+/// is being written from one that a crash has left.
+fn create_locked(staged: &Path, mode: u32) -> io::Result<File> {
+    loop {
+        let created = OpenOptions::new().write(true).create_new(true).mode(mode).open(staged);
+        let (file, is_ours) = match created {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                match File::open(staged) {
+                    Err(error)
+                        if error.kind() == io::ErrorKind::NotFound && !staged.is_symlink() =>
+                    {
+                        continue;
+                    }
+                    other => (other?, false),
+                }
+            }
+            created => (created?, true),
+        };
+        // Some file systems have no locks. There, writers are not kept apart.
+        let _ = file.lock();
+        let locked = file.metadata()?.ino();
+        match fs::metadata(staged).is_ok_and(|it| it.ino() == locked) {
+            true if is_ours => return Ok(file),
+            true => fs::remove_file(staged)?,
+            false => {}
+        }
+    }
+}
+
+/// A file that a user has named for an export. It is written in place, because it can be a link, a
+/// pipe or a device such as `/dev/stdout`.
+#[derive(Debug)]
+pub struct ExportFile {
+    file: io::BufWriter<File>,
+    path: PathBuf,
+}
+
+impl ExportFile {
+    /// Creates the file, or empties it.
+    pub fn create(path: &Path) -> io::Result<Self> {
+        Ok(Self { file: io::BufWriter::new(File::create(path)?), path: path.into() })
+    }
+
+    /// Returns when all that was written is on the disk.
+    pub fn finish(self) -> io::Result<()> {
+        let file = self.file.into_inner()?;
+        if !file.metadata()?.is_file() {
+            return Ok(());
+        }
+        file.sync_all()?;
+        match fs::canonicalize(&self.path).and_then(|path| sync_name(&path)) {
+            // A user may write to a folder that they cannot list, or to a file without a name.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            synced => synced,
+        }
+    }
+}
+
+impl io::Write for ExportFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_a_crash_has_left_gives_the_new_one_neither_its_content_nor_its_mode() {
+        let room = tempfile::tempdir().unwrap();
+        let path = room.path().join("deep/er/key");
+        create_folder(folder_of(&path), PRIVATE_FOLDER).unwrap();
+        fs::write(staged_path(&path), "the rest of a longer key").unwrap();
+        write(&path, b"new", PRIVATE_FILE).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"new");
+        assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, PRIVATE_FILE);
+        assert_eq!(fs::read_dir(folder_of(&path)).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn writers_of_one_file_never_show_a_part_of_it() {
+        let room = tempfile::tempdir().unwrap();
+        let path = &room.path().join("tokens.json");
+        std::thread::scope(|scope| {
+            for byte in 1..=4 {
+                scope.spawn(move || {
+                    for _ in 0..10 {
+                        write(path, &[byte; 50_000], SHARED_FILE).unwrap();
+                        let found = fs::read(path).unwrap();
+                        assert!(found == [found[0]; 50_000]);
+                    }
+                });
+            }
+        });
+    }
+
+    #[test]
+    fn an_export_goes_through_a_link_and_to_a_device() {
+        let room = tempfile::tempdir().unwrap();
+        let (link, target) = (room.path().join("link"), room.path().join("target"));
+        std::os::unix::fs::symlink(&target, &link).unwrap();
+        for path in [&link, Path::new("/dev/null")] {
+            let mut file = ExportFile::create(path).unwrap();
+            file.write_all(b"line\n").unwrap();
+            file.finish().unwrap();
+        }
+        assert!(link.is_symlink() && fs::read(target).unwrap() == b"line\n");
+    }
+}
