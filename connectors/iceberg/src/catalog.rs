@@ -6,7 +6,6 @@ use gear_connectors::internal::http;
 use gear_connectors::internal::reason;
 use gear_connectors::internal::secret_in;
 use gear_connectors::kit::Failure;
-use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -47,7 +46,7 @@ impl<'a> Session<'a> {
         let name = name.ok_or_else(|| Failure::stop("name the table as `namespace.name`"))?;
         let (url, prefix) = (&*catalog.url, String::new());
         let client =
-            http::client(url, catalog.authority.as_deref(), TIMEOUT, Policy::custom(follow));
+            http::client(url, catalog.authority.as_deref(), TIMEOUT, http::keeping_the_method());
         let client = client.map_err(Failure::stop)?;
         let mut session = Self { client, url, token: None, prefix, namespace, name, has_worked };
         session.token = match &catalog.login {
@@ -186,17 +185,6 @@ impl Transactions for Session<'_> {
 
     async fn commit(&self, change: &Value) -> Result<bool, Failure> {
         Ok(matches!(self.post(self.table_url()?, change).await?, Answer::Body(_)))
-    }
-}
-
-/// After other redirects than these, a client repeats a POST as a GET. That loads the table, and
-/// would look like a commit.
-fn follow(attempt: Attempt<'_>) -> Action {
-    match attempt.status() {
-        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => {
-            Policy::default().redirect(attempt)
-        }
-        _ => attempt.stop(),
     }
 }
 

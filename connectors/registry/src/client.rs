@@ -78,6 +78,7 @@ impl From<reqwest::Error> for Trouble {
 #[serde(default)]
 struct Answer {
     id: Option<u32>,
+    subject: Option<String>,
     schema: Option<String>,
     #[serde(rename = "schemaType")]
     kind: Option<String>,
@@ -89,25 +90,54 @@ struct Answer {
 }
 
 impl Answer {
-    /// Confluent's clients run the rules of a schema, such as the encryption of fields. `mode` is
-    /// `READ` or `WRITE`.
-    fn check_rules(&self, mode: &str) -> Result<(), String> {
+    /// The enabled rules of a kind, which Confluent's clients run. `mode` is `READ` or `WRITE`.
+    fn rules(&self, kind: &str, mode: &str) -> impl Iterator<Item = &Value> {
         let sets = ["domainRules", "encodingRules"].map(|set| self.rules[set].as_array());
-        let changes_values = |rule: &&Value| {
+        sets.into_iter().flatten().flatten().filter(move |rule| {
             let applies = rule["mode"] == mode || rule["mode"] == "WRITEREAD";
-            applies && rule["kind"] == "TRANSFORM" && rule["disabled"] != true
-        };
-        sets.into_iter().flatten().flatten().find(changes_values).map_or(Ok(()), |rule| {
+            applies && rule["kind"] == kind && rule["disabled"] != true
+        })
+    }
+
+    /// Refuses a rule that changes values, such as the encryption of fields.
+    fn check_rules(&self, mode: &str) -> Result<(), String> {
+        self.rules("TRANSFORM", mode).next().map_or(Ok(()), |rule| {
             let kind = reason(&rule["type"]);
             Err(format!("it has a rule of the type {kind}, which Gear cannot apply to the values"))
         })
     }
+
+    fn version(&self) -> Result<SubjectVersion, Trouble> {
+        let conditions = self.rules("CONDITION", "WRITE").map(|rule| reason(&rule["name"]));
+        let id = self.id.ok_or_else(not_a_registry)?;
+        Ok(SubjectVersion { id, conditions: conditions.collect() })
+    }
+}
+
+/// A version of a subject, with which a sink can write.
+pub(crate) struct SubjectVersion {
+    pub(crate) id: u32,
+    /// The names of the rules by which Confluent's serializer would refuse records.
+    pub(crate) conditions: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 struct Reference {
     subject: String,
     version: i64,
+}
+
+/// The references of a schema of this subject. One without a context, such as `:.staging:`, is in
+/// that of the subject. The registry would prefer a namesake in its default context.
+fn references(found: Option<Vec<Reference>>, subject: &str) -> Vec<Reference> {
+    let context = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':'));
+    let qualify = |reference: Reference| match context {
+        Some((context, _)) if !reference.subject.starts_with(":.") => {
+            Reference { subject: format!(":.{context}:{}", reference.subject), ..reference }
+        }
+        _ => reference,
+    };
+    found.into_iter().flatten().map(qualify).collect()
 }
 
 impl Registry {
@@ -126,35 +156,32 @@ impl Registry {
             SchemaId::Number(_) => "ids",
             SchemaId::Guid(_) => "guids",
         };
-        let (client, subject) = (self.client()?, side.subject(topic));
+        let (client, subject) = (self.client(Policy::default())?, side.subject(topic));
         let query = (kind == "ids" && !topic.is_empty()).then_some(("subject", &*subject));
         match self.ask(&client, &["schemas", kind, &id.to_string()], query, None).await? {
-            Some(answer) => self.parse(&client, answer, "READ").await,
+            Some(answer) => self.parse(&client, answer, &subject, "READ").await,
             None => Ok(Err(format!("{} does not have it", self.shown()))),
         }
     }
 
-    /// The id and the schema of a version of a subject, by default the latest, if there is one.
+    /// A version of a subject with its schema, by default the latest, if there is one.
     pub(crate) async fn find(
         &self,
         subject: &str,
         version: Option<u32>,
-    ) -> Result<Option<(u32, Found)>, Trouble> {
-        let client = self.client()?;
+    ) -> Result<Option<(SubjectVersion, Found)>, Trouble> {
+        let client = self.client(Policy::default())?;
         let version = version.map_or_else(|| "latest".to_owned(), |it| it.to_string());
         let answer =
             self.ask(&client, &["subjects", subject, "versions", &version], None, None).await?;
         let Some(answer) = answer else { return Ok(None) };
-        Ok(Some((
-            answer.id.ok_or_else(not_a_registry)?,
-            self.parse(&client, answer, "WRITE").await?,
-        )))
+        Ok(Some((answer.version()?, self.parse(&client, answer, subject, "WRITE").await?)))
     }
 
-    /// Registers a schema, unless the subject has it already, and returns its id.
-    pub(crate) async fn add(&self, subject: &str, schema: &str) -> Result<u32, Trouble> {
+    /// Registers a schema, unless the subject has it already.
+    pub(crate) async fn add(&self, subject: &str, schema: &str) -> Result<SubjectVersion, Trouble> {
         let (path, body) = (["subjects", subject, "versions"], json!({"schema": schema}));
-        let client = self.client()?;
+        let client = self.client(http::keeping_the_method())?;
         let post = || self.ask(&client, &path, None, Some(body.clone()));
         let answer = match post().await {
             // Apicurio refuses one of two processes that create a subject at the same moment.
@@ -165,20 +192,29 @@ impl Registry {
             answer => answer?,
         };
         // A new version inherits the rules of its subject.
-        answer.iter().try_for_each(|it| it.check_rules("WRITE")).map_err(Trouble::Refused)?;
-        answer.and_then(|answer| answer.id).ok_or_else(not_a_registry)
+        let answer = answer.ok_or_else(not_a_registry)?;
+        answer.check_rules("WRITE").map_err(Trouble::Refused)?;
+        answer.version()
     }
 
-    /// Parses a schema with those that it refers to.
-    async fn parse(&self, client: &Client, answer: Answer, mode: &str) -> Result<Found, Trouble> {
+    /// Parses a schema of a subject with those that it refers to.
+    async fn parse(
+        &self,
+        client: &Client,
+        answer: Answer,
+        subject: &str,
+        mode: &str,
+    ) -> Result<Found, Trouble> {
         if let Err(reason) = answer.check_rules(mode) {
             return Ok(Err(reason));
         }
         if let Some(kind) = answer.kind.filter(|kind| kind != "AVRO") {
             return Ok(Err(format!("it is one of {}, not of Avro", reason(kind))));
         }
-        let (mut wanted, mut seen) = (answer.references.unwrap_or_default(), BTreeSet::new());
-        let mut referenced = Vec::new();
+        // Only the registry knows in which context it has found an id.
+        let mut wanted =
+            references(answer.references, answer.subject.as_deref().unwrap_or(subject));
+        let (mut seen, mut referenced) = (BTreeSet::new(), Vec::new());
         while let Some(reference) = wanted.pop() {
             if !seen.insert(reference.clone()) {
                 continue;
@@ -192,7 +228,7 @@ impl Registry {
                     reason(reference.subject)
                 )));
             };
-            wanted.extend(found.references.unwrap_or_default());
+            wanted.extend(references(found.references, &reference.subject));
             referenced.push(found.schema.ok_or_else(not_a_registry)?);
         }
         let referenced: Vec<&str> = referenced.iter().map(String::as_str).collect();
@@ -201,9 +237,9 @@ impl Registry {
     }
 
     /// Requests are rare, so no connection is kept.
-    fn client(&self) -> Result<Client, Trouble> {
+    fn client(&self, redirects: Policy) -> Result<Client, Trouble> {
         let authority = self.authority.as_deref();
-        http::client(&self.url, authority, TIMEOUT, Policy::default()).map_err(Trouble::Refused)
+        http::client(&self.url, authority, TIMEOUT, redirects).map_err(Trouble::Refused)
     }
 
     /// Gets a path, or posts a body there. `None` only if the registry itself says that it has no
@@ -233,7 +269,9 @@ impl Registry {
         let response = request.send().await?;
         let status = response.status();
         let text = http::body(response, ANSWER_BYTES_MAX).await?.ok_or_else(not_a_registry)?;
-        let answer = serde_json::from_slice::<Answer>(&text).ok();
+        // serde would also take a list for the fields, such as that of a subject's versions.
+        let object = serde_json::from_slice::<Value>(&text).ok().filter(Value::is_object);
+        let answer = object.and_then(|object| Answer::deserialize(object).ok());
         if status.is_success() {
             return answer.map(Some).ok_or_else(not_a_registry);
         }
@@ -248,6 +286,9 @@ impl Registry {
             )),
             StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => {
                 Trouble::Away(Failure::again(format_args!("it answers {status}")))
+            }
+            _ if status.is_redirection() => {
+                refuse(&format!("it answers {status}; give the job the URL to which it redirects"))
             }
             _ if status.is_client_error() => refuse(&format!("it answers {status}{said}")),
             _ => Trouble::Away(Failure::again(format_args!("it answers {status}{said}"))),

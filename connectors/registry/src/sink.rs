@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use gear_connectors::internal::PrerequisiteAnswer;
 use gear_connectors::kafka::{KafkaSink, Outgoing, sink_with};
 use gear_core::api::{Owned, Record};
 use gear_core::effect::{Answering, Blob};
@@ -81,13 +82,24 @@ impl Service for Prerequisite {
     fn begin(&self, _: &Blob) -> Answering {
         let subjects = self.0.clone();
         Answering::Future(Box::pin(async move {
+            let mut warnings = Vec::new();
             for subject in subjects {
-                let Err(trouble) = subject.look_up().await else { continue };
-                let (failure, Subject { registry, name, .. }) = (trouble.failure(false), &*subject);
+                let failure = match subject.look_up().await {
+                    Ok(warning) => {
+                        warnings.extend(warning);
+                        continue;
+                    }
+                    Err(trouble) => trouble.failure(false),
+                };
+                let Subject { registry, name, .. } = &*subject;
                 let text = format!("the subject `{name}` of {}: {failure}", registry.shown());
-                return if failure.is_final() { Ok(text.into_bytes()) } else { Err(text) };
+                return if failure.is_final() {
+                    Ok(PrerequisiteAnswer::Stop(text).encode())
+                } else {
+                    Err(text)
+                };
             }
-            Ok(Vec::new())
+            Ok(PrerequisiteAnswer::Start { warnings }.encode())
         }))
     }
 }

@@ -8,7 +8,7 @@ use gear_connectors::internal::avro::{Part, Typed, encode, put_omitted, with_def
 use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
 
-use super::client::{Found, Trouble};
+use super::client::{Found, SubjectVersion, Trouble};
 use super::{Registry, Side};
 
 /// All tasks of a process share it.
@@ -58,15 +58,16 @@ impl Subject {
         encode(schema.plan(), value, out);
     }
 
-    pub(crate) async fn look_up(&self) -> Result<(), Trouble> {
+    /// Chooses the schema. The one task that does so may get a warning.
+    pub(crate) async fn look_up(&self) -> Result<Option<String>, Trouble> {
         let _alone = self.asking.lock().await;
         if self.chosen.get().is_some() {
-            return Ok(());
+            return Ok(None);
         }
         let Self { registry, name, typed, .. } = self;
         let target = &registry.targets[self.side as usize];
-        let (id, found) = if let Some(id) = target.given {
-            (id, parse(&registry.given[&id]))
+        let (version, found) = if let Some(id) = target.given {
+            (SubjectVersion { id, conditions: Vec::new() }, parse(&registry.given[&id]))
         } else if registry.registers && target.version.is_none() {
             let typed = typed.as_ref().map_err(|reason| Trouble::Refused(reason.clone()))?;
             let json = (self.to_json)(typed).to_string();
@@ -79,7 +80,15 @@ impl Subject {
             );
             registry.find(name, target.version).await?.ok_or(Trouble::Refused(remedy))?
         };
-        self.choose(id, found).map_err(Trouble::Refused)
+        self.choose(version.id, found).map_err(Trouble::Refused)?;
+        Ok((!version.conditions.is_empty()).then(|| {
+            format!(
+                "the subject `{name}` has rules that records have to meet ({}). Gear does not run \
+                 them, and also writes records that Confluent's serializer would refuse; filter \
+                 those out before the sink",
+                version.conditions.join(", ")
+            )
+        }))
     }
 
     /// Takes a schema, unless every record would be refused because of the names of its fields.

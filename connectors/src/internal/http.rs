@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, Response, Url};
+use reqwest::redirect::{Attempt, Policy};
+use reqwest::{Certificate, Client, Response, StatusCode, Url};
 
 use crate::kit::Failure;
 
@@ -30,6 +30,18 @@ pub fn client(
         builder = builder.tls_certs_only([]);
     }
     builder.build().map_err(|error| Failure::from(error).to_string())
+}
+
+/// The redirects that a client may follow if it posts. After all others, it would repeat a POST as
+/// a GET, whose answer can look like a success.
+#[must_use]
+pub fn keeping_the_method() -> Policy {
+    Policy::custom(|attempt: Attempt<'_>| match attempt.status() {
+        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => {
+            Policy::default().redirect(attempt)
+        }
+        _ => attempt.stop(),
+    })
 }
 
 /// The URL with further parts of its path, each of which is escaped.

@@ -21,6 +21,7 @@ pub use crate::formats::names::has_derived_visitor;
 pub use crate::formats::names::{always_empty, dropped_columns, field_of, fields_without_column};
 pub use crate::formats::shape::Shape;
 pub use crate::fs::{ONCE, durable, io_error};
+pub use crate::kafka::sink::prerequisite::PrerequisiteAnswer;
 pub use crate::kit::failure::{Outage, call};
 pub use crate::random::{SplitMix, mix};
 pub use crate::runtime::Polled;

@@ -2,6 +2,7 @@
 
 mod evolution;
 mod messages;
+mod protocol;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -51,7 +52,10 @@ fn serve(answers: &Answers) -> Registry {
             let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
             let found = answers.lock().unwrap().get(path).cloned();
             let (status, body) = found.unwrap_or((404, json!({"error_code": 40_403})));
-            let _ = write!(stream, "HTTP/1.1 {status} Any\r\nConnection: close\r\n\r\n{body}");
+            let _ = write!(
+                stream,
+                "HTTP/1.1 {status} Any\r\nLocation: /moved\r\nConnection: close\r\n\r\n{body}"
+            );
         }
     });
     registry

@@ -8,7 +8,7 @@ mod mark;
 mod output;
 mod payload;
 mod plain;
-mod prerequisite;
+pub(crate) mod prerequisite;
 mod segment;
 mod state;
 #[cfg(test)]

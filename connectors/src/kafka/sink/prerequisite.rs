@@ -13,8 +13,28 @@ use crate::kit::Outage;
 /// The limit for one try, which may be several requests.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A request that is repeated until it has an answer. An answer that is not empty is the reason
-/// for which the job stops.
+/// What the service of a prerequisite answers.
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
+pub enum PrerequisiteAnswer {
+    /// The sink may take records.
+    Start {
+        /// What the user should know.
+        warnings: Vec<String>,
+    },
+    /// The job stops for this reason.
+    Stop(String),
+}
+
+impl PrerequisiteAnswer {
+    /// The bytes that the service returns.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_allocvec(self).expect("postcard encodes texts")
+    }
+}
+
+/// A request that is repeated until it has a [`PrerequisiteAnswer`].
 pub(super) struct Prerequisite {
     request: Question,
     token: Option<Token>,
@@ -43,8 +63,13 @@ impl Prerequisite {
         cx: &mut SinkContext<'_>,
     ) -> Result<Answered, String> {
         match result {
-            Ok(refusal) if refusal.is_empty() => Ok(Answered::Done),
-            Ok(refusal) => Err(String::from_utf8_lossy(&refusal).into_owned()),
+            Ok(answer) => match postcard::from_bytes(&answer).map_err(|it| it.to_string())? {
+                PrerequisiteAnswer::Start { warnings } => {
+                    warnings.into_iter().for_each(|text| cx.io.warn(text));
+                    Ok(Answered::Done)
+                }
+                PrerequisiteAnswer::Stop(reason) => Err(reason),
+            },
             Err(IoError { reason, .. }) => {
                 let (at, warns) = self.outage.fail(cx.now);
                 if warns {
