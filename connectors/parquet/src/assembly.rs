@@ -40,6 +40,8 @@ pub(crate) struct Assembly {
     pub(crate) selection: Option<Selection<Origin>>,
     /// The plain columns, which the quick way leaves where they are.
     pub(crate) plain: Vec<usize>,
+    /// A field that gets the text `NULL` from a folder, which may have meant null.
+    pub(crate) null_as_text: Option<String>,
     fields: Vec<(Node, Origin)>,
 }
 
@@ -69,14 +71,18 @@ impl Assembly {
                 builder.next += leaves_of(column);
             }
         }
+        let mut null_as_text = None;
         // The innermost folder counts.
         let folders = || hive::folders(path);
         for (folder, text) in folders() {
             if let Some(name) = field_of(folder, shape.fields(), |it| folders().any(|f| f.0 == it))
                 && fields.iter().all(|field| field.name != name)
             {
-                let (part, value) =
-                    hive::partition(text, field_in(typed.as_ref(), name), assumes_utc);
+                let typed = field_in(typed.as_ref(), name);
+                if hive::is_ambiguous(text, typed) {
+                    null_as_text = Some(name.to_owned());
+                }
+                let (part, value) = hive::partition(text, typed, assumes_utc);
                 fields.push(Named::new(name, builder.plan.add(part, None)));
                 nodes.push(Node::Constant(value));
             }
@@ -107,7 +113,14 @@ impl Assembly {
             builder.plan.add(Part::Record(fields), None);
         }
         let fields = nodes.into_iter().zip(origins).collect();
-        Ok(Self { plan: builder.plan, leaves: builder.leaves, selection, plain, fields })
+        Ok(Self {
+            plan: builder.plan,
+            leaves: builder.leaves,
+            selection,
+            plain,
+            null_as_text,
+            fields,
+        })
     }
 
     /// Converts the next row, or else only its values that are not plain, and notes where these

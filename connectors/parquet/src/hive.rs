@@ -6,6 +6,8 @@ use serde_json::Value;
 
 /// What Hive writes for a partition whose value is null.
 const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
+/// What DuckDB up to 1.4 writes for it, and also for the text `NULL`.
+const NULL_OF_DUCKDB: &str = "NULL";
 
 /// The names and the escaped values in the folders of a path, the innermost first.
 pub(crate) fn folders(path: &str) -> impl Iterator<Item = (&str, &str)> {
@@ -57,6 +59,11 @@ fn staged(escaped: &str, typed: &Typed) -> Option<Vec<u8>> {
     try_encode(&typed.plan(), &value)
 }
 
+/// True if the value of a folder can be a text or null, for a field with this schema.
+pub(crate) fn is_ambiguous(escaped: &str, typed: Option<&Typed>) -> bool {
+    escaped == NULL_OF_DUCKDB && typed.is_none_or(|it| *it.required() == Typed::Text)
+}
+
 /// The type and the encoding of the value in the name of a folder, for a field with this schema.
 pub(crate) fn partition(
     escaped: &str,
@@ -71,6 +78,7 @@ pub(crate) fn partition(
             Part::Text
         }
         _ if escaped == NULL_PARTITION => Part::Null,
+        _ if escaped == NULL_OF_DUCKDB && !is_ambiguous(escaped, typed) => Part::Null,
         (Some(Typed::Time), ..) if let Some(time) = time_of(&text, assumes_utc) => {
             put_bytes(time.as_bytes(), &mut value);
             Part::Text

@@ -44,6 +44,19 @@ pub(crate) fn decode(partition: &Partition) -> Result<(&str, Option<u64>, Positi
     parts.ok_or_else(|| versioned::damaged(&what))
 }
 
+#[cold]
+fn warn_of_null_as_text(range: &Range, doubts: &mut Doubts) {
+    let Some(field) = &range.assembly().null_as_text else { return };
+    doubts.once(&format!("{field}=NULL"), || {
+        Some(format!(
+            "the field `{field}` gets the text `NULL` from the folder of `{}`. DuckDB up to 1.4 \
+             writes this name for null: if that is meant, write the files with a later version, or \
+             map the text in the job",
+            range.path.escape_debug()
+        ))
+    });
+}
+
 /// Reads the partitions of a [`ParquetSource`](super::ParquetSource) that one task has.
 pub struct ParquetReader<T> {
     assumes_utc: bool,
@@ -291,6 +304,7 @@ impl<T: Decodable> Source for ParquetReader<T> {
                 self.doubts.end(input);
                 if std::mem::take(&mut self.is_first) {
                     self.doubts.lacks(&range.assembly().plan.lacking::<T::View<'_>>(), input());
+                    warn_of_null_as_text(range, &mut self.doubts);
                 }
                 take(meta, record);
                 return Ok(Advance::Record);

@@ -53,8 +53,9 @@ impl<T> ParquetSource<T> {
         self
     }
 
-    /// Reads all files also if they belong to a table of Delta, Iceberg or Hudi. That is right only
-    /// if no row was ever updated or deleted, and no file compacted.
+    /// Reads all files also if they belong to a table of Delta, Iceberg or Hudi, or to the output
+    /// of Spark's streaming file sink. That is right only if no row was ever updated or deleted, no
+    /// file compacted, and no write has failed.
     #[must_use]
     pub const fn as_plain_files(mut self) -> Self {
         self.is_plain = true;

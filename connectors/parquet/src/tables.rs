@@ -8,10 +8,11 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 
 /// The formats of tables, and what their folders have.
-const LOGS: [(&str, &str); 3] = [
+const LOGS: [(&str, &str); 4] = [
     ("Delta", "_delta_log/*.json"),
     ("Iceberg", "metadata/*.metadata.json"),
     ("Hudi", ".hoodie/hoodie.properties"),
+    ("Spark's streaming file sink", "_spark_metadata/*"),
 ];
 /// The most folders that are looked at for one pattern.
 const FOLDERS_MAX: usize = 16;
@@ -65,9 +66,9 @@ fn refuse_roots<'a>(
             };
             if has_log {
                 let reason = format!(
-                    "it is a table of {format}, whose files also hold rows that were updated or \
-                     deleted; export the table, or call `.as_plain_files()` of the source if rows \
-                     were only added"
+                    "it is a table of {format}, whose files can also hold rows that were updated, \
+                     deleted or never committed; export the table, or call `.as_plain_files()` of \
+                     the source if rows were only added, and no write has failed"
                 );
                 return Err(io_error(folder, reason, IoErrorKind::Other));
             }

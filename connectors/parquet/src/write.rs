@@ -133,7 +133,24 @@ impl FileWriter {
 
     pub fn finish(mut self) -> Result<(Vec<u8>, ParquetMetaData)> {
         let footer = self.file.finish()?;
-        Ok((std::mem::take(self.file.inner_mut()), footer))
+        let mut file = std::mem::take(self.file.inner_mut());
+        declare_type_order(&mut file, footer.file_metadata().schema_descr().num_columns());
+        Ok((file, footer))
+    }
+}
+
+/// Declares the usual order for the statistics of floats. The library always declares IEEE 754's
+/// total order, for which pyarrow ignores the statistics and Polars refuses the file. The bounds
+/// hold in both orders, because they are NaN only if all values are, and readers ignore these.
+fn declare_type_order(file: &mut [u8], columns: usize) {
+    // The last field of the footer lists the orders. In Thrift's compact encoding, each is the
+    // header of its variant and two ends of structs. The footer's own end follows.
+    const TYPE_ORDER: [u8; 3] = [0x1c, 0, 0];
+    const TOTAL_ORDER: [u8; 3] = [0x2c, 0, 0];
+    let end = file.len() - super::file::TAIL_BYTES as usize - 1;
+    let (orders, _) = file[end - TYPE_ORDER.len() * columns..end].as_chunks_mut();
+    if orders.iter().all(|order| [TYPE_ORDER, TOTAL_ORDER].contains(order)) {
+        orders.fill(TYPE_ORDER);
     }
 }
 

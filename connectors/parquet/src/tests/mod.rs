@@ -397,6 +397,7 @@ fn the_folder_of_a_table_is_not_read_as_plain_files() {
         ("t/_delta_log/0.json", "t/day=1/a", "t/day=1/*"),
         ("t/metadata/1-a.metadata.json", "t/data/day=1/a", "t/data"),
         ("t/.hoodie/hoodie.properties", "t/2026/11/a", "t/"),
+        ("t/_spark_metadata/9.compact", "t/day=1/a", "t"),
     ] {
         let mut disk = ModelDisk::new(0);
         disk.put(log, &b"{}"[..]);

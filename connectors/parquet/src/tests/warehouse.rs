@@ -70,3 +70,40 @@ fn a_column_is_left_to_its_folder_only_if_it_can_be_read_back() {
         assert_eq!(read_from(&parquet_source(["in"]), disk, 9), Ok(vec![sale]));
     }
 }
+
+#[test]
+fn floats_have_statistics_in_the_order_that_all_readers_know() {
+    use parquet::basic::ColumnOrder;
+    use parquet::file::metadata::ParquetMetaDataReader;
+    use parquet::file::statistics::Statistics;
+
+    let rows = [(7_u8, f64::NAN, 0.5_f32), (8, 2.5, 1.0), (9, -1.0, 0.0)];
+    let file = bytes::Bytes::from(file(&rows, None));
+    let footer = ParquetMetaDataReader::new().parse_and_finish(&file).unwrap();
+    let orders = footer.file_metadata().column_orders().unwrap();
+    assert!(orders.iter().all(|it| matches!(it, ColumnOrder::TYPE_DEFINED_ORDER(_))), "{orders:?}");
+    let Some(Statistics::Double(bounds)) = footer.row_group(0).column(1).statistics() else {
+        panic!("the column has no statistics");
+    };
+    assert_eq!((bounds.min_opt(), bounds.max_opt()), (Some(&-1.0), Some(&2.5)));
+}
+
+#[test]
+fn a_folder_of_duckdb_for_null_is_null_unless_the_field_is_a_text() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Record)]
+    struct Sale {
+        value: u8,
+        month: Option<u8>,
+        shop: Option<String>,
+    }
+    let mut disk = ModelDisk::new(0);
+    disk.put("in/month=NULL/shop=NULL/a", file(&[7_u8], None));
+    let source = parquet_source::<Sale>(["in"]);
+    let (names, mut reader) = (source.partitions(&mut disk).unwrap(), source.source());
+    let cx = &mut SourceContext { now: Time::ZERO, wall: WallTime(0), files: &mut disk };
+    reader.open(&[Partition::new(&names[0])], cx).unwrap();
+    while reader.advance(cx).unwrap() != Advance::Record {}
+    assert_eq!(reader.current().1, Sale { value: 7, month: None, shop: Some("NULL".into()) });
+    assert!(reader.notice().is_some_and(|it| it.contains("`shop` gets the text `NULL`")));
+    assert_eq!(reader.notice(), None);
+}
