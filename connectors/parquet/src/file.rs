@@ -40,6 +40,38 @@ pub(crate) struct Position {
     pub(crate) group: u32,
     /// The rows of the group that the job has got.
     pub(crate) rows: u64,
+    /// What the listing has said of a file on a server, such as a hash of an object's ETag.
+    #[serde(skip)]
+    pub(crate) version: Option<u64>,
+}
+
+impl Position {
+    /// The position in a listed file that has not been read.
+    pub(crate) fn begin(file: &FileInfo) -> Self {
+        let version = capabilities(&file.path).is_remote.then_some(file.identity ^ file.version);
+        Self { len: file.len, version, ..Self::default() }
+    }
+
+    /// True if this is a position in a listed file. Footers on a server are not compared, because
+    /// each would cost several requests.
+    pub(crate) fn is_in(&self, file: &FileInfo, files: &mut dyn Files) -> bool {
+        self.len == file.len
+            && match (Self::begin(file).version, self.footer) {
+                (Some(now), _) => self.version.is_none_or(|version| version == now),
+                (None, Some(crc)) => footer_crc(file, files) == Some(crc),
+                (None, None) => true,
+            }
+    }
+}
+
+/// The CRC32C of a local file's footer, if it can be read.
+fn footer_crc(file: &FileInfo, files: &mut dyn Files) -> Option<u32> {
+    let end = file.len.checked_sub(TAIL_BYTES)?;
+    files.stat(&file.path).ok()?;
+    let len = internal::bytes_at(&file.path, end, size_of::<u32>(), files).ok()?;
+    let len = u64::from(u32::from_le_bytes(len.try_into().ok()?)).min(FOOTER_BYTES_MAX);
+    let footer = internal::bytes_at(&file.path, end.checked_sub(len)?, len as usize, files).ok()?;
+    Some(crc32c::crc32c(&footer))
 }
 
 /// Why a range has not returned a row.

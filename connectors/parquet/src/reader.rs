@@ -20,13 +20,27 @@ use super::follow::Following;
 
 const TAG: u8 = b'Q';
 const VERSION: u8 = 1;
+/// The version of a file on a server follows. Local files keep the format that releases read.
+const VERSION_REMOTE: u8 = 2;
 /// Interval between looks for the answer of a server, or for the end of a pause.
 const POLL: Duration = Duration::from_millis(10);
 /// The rows that a scan gives in one time slice.
 const SCANNED_ROWS: usize = 4_096;
 
 pub(crate) fn encode(position: &Position) -> Vec<u8> {
-    versioned::encode(TAG, VERSION, position).expect("postcard encodes numbers")
+    match position.version {
+        None => versioned::encode(TAG, VERSION, position),
+        Some(version) => versioned::encode(TAG, VERSION_REMOTE, &(position, version)),
+    }
+    .expect("postcard encodes numbers")
+}
+
+fn decode_position(what: &str, bytes: &[u8]) -> Result<Position, String> {
+    if bytes.get(1) == Some(&VERSION) {
+        return versioned::decode(TAG, VERSION, what, bytes);
+    }
+    let (position, version) = versioned::decode(TAG, VERSION_REMOTE, what, bytes)?;
+    Ok(Position { version: Some(version), ..position })
 }
 
 /// The file of a partition, the index of its range, and its position.
@@ -34,11 +48,11 @@ pub(crate) fn decode(partition: &Partition) -> Result<(&str, Option<u64>, Positi
     let what = format!("the position of `{}`", partition.name);
     if let Some(path) = Arrivals::path_of(&partition.name) {
         let saved = partition.position.as_deref().filter(|it| !it.is_empty());
-        let position = saved.map(|it| versioned::decode(TAG, VERSION, &what, it)).transpose()?;
+        let position = saved.map(|it| decode_position(&what, it)).transpose()?;
         return Ok((path, None, position.unwrap_or_default()));
     }
     let saved = partition.position.as_deref().unwrap_or_default();
-    let position = versioned::decode(TAG, VERSION, &what, saved)?;
+    let position = decode_position(&what, saved)?;
     let parts = partition.name.rsplit_once('#');
     let parts = parts.and_then(|(path, index)| Some((path, Some(index.parse().ok()?), position)));
     parts.ok_or_else(|| versioned::damaged(&what))

@@ -162,10 +162,10 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
         _: WallTime,
         files: &mut dyn Files,
     ) -> Result<Option<String>, IoError> {
-        let lens = lengths(read);
-        Ok(self.list(files)?.iter().find_map(|file| match lens.get(&*file.path) {
+        let read = positions(read);
+        Ok(self.list(files)?.iter().find_map(|file| match read.get(&*file.path) {
             None => Some(format!("{} is new", file.path)),
-            Some(len) => (*len != file.len).then(|| format!("{} has changed", file.path)),
+            Some(at) => (!at.is_in(file, files)).then(|| format!("{} has changed", file.path)),
         }))
     }
 
@@ -175,24 +175,24 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
         _: WallTime,
         files: &mut dyn Files,
     ) -> Result<Vec<String>, IoError> {
-        let (mut lens, mut found) = (lengths(read), self.list(files)?);
+        let (mut read, mut found) = (positions(read), self.list(files)?);
         let mut is_same = !self.follows;
         found.retain(|file| {
-            lens.remove(&*file.path).inspect(|len| is_same &= *len == file.len).is_none()
+            read.remove(&*file.path).inspect(|at| is_same &= at.is_in(file, files)).is_none()
         });
         // If a file is gone, a new one may have its rows, as after an overwrite by Spark.
-        Ok(found.into_iter().filter(|_| is_same && lens.is_empty()).flat_map(ranges).collect())
+        Ok(found.into_iter().filter(|_| is_same && read.is_empty()).flat_map(ranges).collect())
     }
 }
 
 /// The partitions of a file.
-fn ranges(FileInfo { path, len, .. }: FileInfo) -> impl Iterator<Item = String> {
-    let position = encode(&Position { len, ..Position::default() });
-    (0..len.div_ceil(RANGE_BYTES))
-        .map(move |index| begins_at(&format!("{path}#{index}"), &position))
+fn ranges(file: FileInfo) -> impl Iterator<Item = String> {
+    let position = encode(&Position::begin(&file));
+    (0..file.len.div_ceil(RANGE_BYTES))
+        .map(move |index| begins_at(&format!("{}#{index}", file.path), &position))
 }
 
-/// The files that were read.
-fn lengths(read: &[Partition]) -> BTreeMap<&str, u64> {
-    read.iter().filter_map(|it| decode(it).ok()).map(|(path, _, it)| (path, it.len)).collect()
+/// A position in each file that was read.
+fn positions(read: &[Partition]) -> BTreeMap<&str, Position> {
+    read.iter().filter_map(|it| decode(it).ok()).map(|(path, _, at)| (path, at)).collect()
 }

@@ -9,6 +9,7 @@ pub mod tombstone;
 pub use crate::files::arrivals::Arrivals;
 pub use crate::files::sink::batched::Compression;
 pub use crate::files::sink::own_folders::leave_out;
+pub use crate::files::text::access::bytes_at;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 pub use crate::formats::bounds::reason;
 pub use crate::formats::cells::{Cell, Selection, Unusual, Value};

@@ -107,3 +107,24 @@ fn a_folder_of_duckdb_for_null_is_null_unless_the_field_is_a_text() {
     assert!(reader.notice().is_some_and(|it| it.contains("`shop` gets the text `NULL`")));
     assert_eq!(reader.notice(), None);
 }
+
+#[test]
+fn a_file_that_is_replaced_by_one_of_the_same_length_has_changed() {
+    for folder in ["in", "s3://bucket/in"] {
+        let (mut disk, path) = (ModelDisk::new(0), format!("{folder}/a"));
+        disk.put(&path, file(&[1_u8], None));
+        let source = parquet_source::<u8>([folder]);
+        let (names, mut reader) = (source.partitions(&mut disk).unwrap(), source.source());
+        let cx = &mut SourceContext { now: Time::ZERO, wall: WallTime(0), files: &mut disk };
+        reader.open(&[Partition::new(&names[0])], cx).unwrap();
+        while reader.advance(cx).unwrap() != Advance::End {}
+        let read = reader.positions();
+        assert_eq!(source.changed(&read, WallTime(0), &mut disk), Ok(None));
+
+        disk.put(&path, file(&[2_u8], None));
+        let changed = source.changed(&read, WallTime(0), &mut disk);
+        assert_eq!(changed, Ok(Some(format!("{path} has changed"))));
+        disk.put(&format!("{folder}/b"), file(&[3_u8], None));
+        assert_eq!(source.added(&read, WallTime(0), &mut disk), Ok(Vec::new()));
+    }
+}

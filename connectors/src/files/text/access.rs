@@ -19,7 +19,7 @@ pub(crate) fn look(path: &str, files: &mut dyn Files) -> Result<Option<FileInfo>
 }
 
 /// Reads `len` bytes, or those that there are.
-pub(crate) fn bytes_at(
+pub fn bytes_at(
     path: &str,
     offset: u64,
     len: usize,

@@ -1,6 +1,6 @@
 //! From the bytes of a file to its records: compression, encodings, lines, and headers.
 
-pub(super) mod access;
+pub(crate) mod access;
 pub(super) mod cursor;
 pub(super) mod decode;
 pub(crate) mod decoded;
