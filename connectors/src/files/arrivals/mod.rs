@@ -23,6 +23,7 @@ use super::sink::own_folders::leave_out;
 use super::text::error::is_missing;
 use super::text::warnings::Warnings;
 use crate::fs::capabilities;
+use crate::fs::objects::AZURE;
 use known::{Known, Listed};
 
 /// The time until a file that cannot be read is tried again. It doubles with each try.
@@ -32,6 +33,11 @@ const RETRY_MAX: Duration = Duration::from_secs(600);
 const UNREADABLE_MAX: usize = 1_000;
 /// A file that has not grown for this long is tried, although it does not look whole.
 const UNFINISHED_MAX: Duration = Duration::from_secs(60);
+
+/// A listing does not tell a blob that has grown from one that was replaced.
+const APPEND_BLOBS: &str = ". Or it is an append blob that has grown, as the logs of Azure Monitor \
+    do for an hour: the source misses what is appended, so copy finished blobs to another folder, \
+    and follow that one";
 
 /// False for a file that its writer has not finished.
 type IsWhole = fn(&FileInfo, &mut dyn Files) -> bool;
@@ -185,11 +191,13 @@ impl Arrivals {
         }
         if let [first, others @ ..] = &replaced[..] {
             let more = others.first().map(|_| format!(", and {} other files too", others.len()));
+            let of_azure = first.starts_with(AZURE.scheme).then_some(APPEND_BLOBS);
             self.warnings.push(format!(
                 "`{}` was replaced{}. The source reads each name once, so it has missed the \
-                 new content if it had read the old one. Only then upload it under a new name",
+                 new content if it had read the old one. Only then upload it under a new name{}",
                 first.escape_debug(),
-                more.unwrap_or_default()
+                more.unwrap_or_default(),
+                of_azure.unwrap_or_default()
             ));
         }
         new

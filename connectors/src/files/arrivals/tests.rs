@@ -75,6 +75,18 @@ fn a_restart_continues_within_an_object_and_one_that_was_deleted_is_named() {
 }
 
 #[test]
+fn a_blob_of_azure_that_grows_is_named_as_a_possible_append_blob() {
+    let (mut disk, mut known) = (ModelDisk::new(0), Known::default());
+    let mut arrivals = Arrivals::new(vec!["az://logs".into()], None);
+    for content in ["1\n", "1\n2\n"] {
+        disk.put("az://logs/PT1H.json", content);
+        let found = disk.list("az://logs").unwrap();
+        arrivals.admit(&found, &mut known, Time::ZERO, &mut disk);
+    }
+    assert!(arrivals.notice().is_some_and(|it| it.contains("append blob")));
+}
+
+#[test]
 fn a_name_is_read_again_only_after_it_has_been_gone_for_long() {
     let mut bucket = Bucket::new();
     bucket.put("a", "1");

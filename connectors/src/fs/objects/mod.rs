@@ -26,7 +26,7 @@ pub use errors::{describe, is_too_large, is_undecided};
 /// The object store of one cloud. A build without its feature knows its paths too, because
 /// simulators need none.
 pub(crate) struct Cloud {
-    scheme: &'static str,
+    pub(crate) scheme: &'static str,
     absent: Absent,
 }
 
