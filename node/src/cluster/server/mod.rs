@@ -16,6 +16,7 @@ mod foreign;
 pub(crate) mod greeting;
 mod leaving;
 mod listening;
+mod load;
 mod machine;
 mod security;
 mod stored;

@@ -10,11 +10,11 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::folder::FolderError;
 use super::foreign::{ForeignNodes, has_majority, newly_joined};
+use super::load::LoadMeter;
 use super::stored::StoredIdentity;
 use super::{Cluster, StartError, leaving};
 use crate::cluster::gossip::Gossip;
 use crate::dashboard::activity::since_epoch;
-use crate::job::options::cores;
 
 /// Time between two measurements of the machine's load.
 const LOAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -38,7 +38,7 @@ pub(super) struct ClusterWatcher {
 impl ClusterWatcher {
     /// Runs as long as the node does. Returns only with an error for which the node must stop.
     pub(super) async fn watch(&mut self) -> StartError {
-        let mut looks = interval(LOAD_INTERVAL);
+        let (mut looks, mut load) = (interval(LOAD_INTERVAL), LoadMeter::default());
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             if let Some(error) = self.share_addresses() {
@@ -47,7 +47,7 @@ impl ClusterWatcher {
             tokio::select! {
                 () = self.gossip.changed() => {}
                 _ = looks.tick() => {
-                    self.gossip.publish_load(load()).await;
+                    self.gossip.publish_load(load.measure()).await;
                     let (cluster, stored) = (&self.cluster, &self.stored);
                     leaving::accept_work_again(cluster, stored, &mut self.accepts).await;
                     self.update_voters().await;
@@ -139,12 +139,4 @@ impl ClusterWatcher {
             self.cluster.try_voters(voters).await;
         }
     }
-}
-
-/// The load of the processors over the last minute, from 0 to 1; 0 if the machine does not report
-/// it.
-fn load() -> f64 {
-    let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let load: f64 = text.split(' ').next().and_then(|it| it.parse().ok()).unwrap_or(0.0);
-    (load / f64::from(cores().max(1))).min(1.0)
 }
