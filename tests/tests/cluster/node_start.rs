@@ -243,3 +243,26 @@ fn a_seed_that_is_killed_while_it_waits_makes_no_second_cluster() {
     }
     cluster.wait_for("a master leads again", |cluster| cluster.leader().is_some());
 }
+
+#[test]
+fn a_job_without_keys_says_that_its_node_has_kept_them() {
+    let mock = TcpListener::bind("127.0.0.1:0").expect("there is a port");
+    mock.set_nonblocking(true).expect("it is a socket");
+    let url = format!("http://{}", mock.local_addr().expect("it has an address"));
+    let mut cluster = Cluster::new(NODE, 1);
+    let home = cluster.path("home");
+    cluster.set_variable("HOME", &home.to_string_lossy());
+    cluster.set_variable("AWS_ACCESS_KEY_ID", "of-the-node");
+    cluster.set_variable("AWS_EC2_METADATA_DISABLED", "true");
+    cluster.set_variable("AWS_EC2_METADATA_SERVICE_ENDPOINT", &url);
+    cluster.start_nodes(1);
+    let out = cluster.path("out").to_string_lossy().into_owned();
+    let job = Path::new(env!("CARGO_BIN_EXE_job_word_count"));
+    let app = cluster.submit(job, 1, &["s3://bucket/words", "--out", &out]);
+    let mut said = String::new();
+    cluster.wait_for("the app names the variable", |cluster| {
+        said = format!("{:?}", cluster.app(app));
+        said.contains("The node has AWS_ACCESS_KEY_ID")
+    });
+    assert!(!said.contains("of-the-node") && mock.accept().is_err(), "{said}");
+}

@@ -96,3 +96,33 @@ fn a_silent_bucket_holds_the_watermark_until_it_is_idle() {
     job.advance(minutes(2));
     assert!(counted(&mut job) >= 70);
 }
+
+#[test]
+fn the_metadata_service_is_asked_for_keys_unless_that_is_forbidden() {
+    use std::io::{Read as _, Write as _};
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    static REQUESTS: AtomicUsize = AtomicUsize::new(0);
+    let mock = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", mock.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in mock.incoming().flatten() {
+            REQUESTS.fetch_add(1, Ordering::SeqCst);
+            let _ = stream.read(&mut [0; 4_096]);
+            let _ = stream.write_all(b"HTTP/1.1 403 Forbidden\r\nConnection: close\r\n\r\n");
+        }
+    });
+    let room = gear_tests::process::Room::new(env!("CARGO_BIN_EXE_job_word_count"));
+    let run = |is_disabled: &str| {
+        let mut command = room.command(&["s3://bucket/words"]);
+        command.env("HOME", room.path("")).env("AWS_EC2_METADATA_DISABLED", is_disabled);
+        command
+            .envs(["AWS_ENDPOINT_URL", "AWS_EC2_METADATA_SERVICE_ENDPOINT"].map(|it| (it, &url)));
+        command.env("AWS_ALLOW_HTTP", "true");
+        room.start_command(command).wait()
+    };
+    let _ = run("true").refused(&["no access keys", "AWS_EC2_METADATA_DISABLED"]);
+    assert_eq!(REQUESTS.load(Ordering::SeqCst), 0);
+    let _ = run("false").refused(&["no access keys", &url]);
+    assert!(REQUESTS.load(Ordering::SeqCst) > 0);
+}

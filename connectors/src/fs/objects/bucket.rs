@@ -9,7 +9,7 @@ use object_store::list::PaginatedListStore;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore};
 
-use super::{AZURE, GCS, S3, clients, describe, is_too_large};
+use super::{AZURE, GCS, S3, WITHHELD_VARIABLES, clients, describe, is_too_large};
 use crate::fs::io_error;
 use crate::runtime;
 
@@ -61,7 +61,8 @@ impl Bucket {
             _ => None,
         });
         let opened = opened.ok_or_else(|| cloud.absent.error(url))?;
-        let (store, pages) = opened.map_err(|reason| io_error(url, reason, IoErrorKind::Other))?;
+        let failed = |reason: String| io_error(url, reason + &withheld(url), IoErrorKind::Other);
+        let (store, pages) = opened.map_err(failed)?;
         let new = Self { url: bucket.clone(), store, pages, folders: Arc::default() };
         Ok((all.entry((bucket, timeout)).or_insert(new).clone(), key))
     }
@@ -88,5 +89,25 @@ pub(super) fn failed(url: &str, error: &Error) -> IoError {
         _ if is_too_large(&reason) => IoErrorKind::Other,
         _ => super::errors::kind_of_text(&reason),
     };
-    io_error(url, reason, kind)
+    io_error(
+        url,
+        if kind == IoErrorKind::NotFound { reason } else { reason + &withheld(url) },
+        kind,
+    )
+}
+
+/// Says that the node of this job has variables for the cloud of a URL which the job has not got.
+fn withheld(url: &str) -> String {
+    let all = std::env::var(WITHHELD_VARIABLES).unwrap_or_default();
+    let cloud = [S3, GCS, AZURE].into_iter().find(|cloud| url.starts_with(cloud.scheme));
+    let is_its = |name: &&str| cloud.as_ref().is_some_and(|it| name.starts_with(it.variables));
+    let names: Vec<&str> = all.split(',').filter(is_its).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!(
+        ". The node has {}, but passes such variables to jobs only if its checkpoints are in this \
+         cloud: give the keys to the node's user in a file, such as ~/.aws/credentials",
+        names.join(", ")
+    )
 }

@@ -59,8 +59,36 @@ pub fn s3(url: &str, timeout: Option<Duration>) -> Result<object_store::aws::Ama
                       you want that, or give an https endpoint";
         return Err(reason.into());
     }
-    let builder = builder.with_conditional_put(S3ConditionalPut::ETagMatch);
+    let builder = with_metadata_service(builder)?.with_conditional_put(S3ConditionalPut::ETagMatch);
     build!(builder, Key, url, timeout, "AWS_TIMEOUT")
+}
+
+/// Applies the variables by which the tools of AWS find the instance metadata service, or leave it
+/// alone. The library asks that service whenever it has no other source of keys.
+#[cfg(feature = "s3")]
+fn with_metadata_service(
+    builder: object_store::aws::AmazonS3Builder,
+) -> Result<object_store::aws::AmazonS3Builder, String> {
+    use object_store::aws::AmazonS3ConfigKey as Key;
+
+    let has = |keys: &[Key]| keys.iter().all(|key| builder.get_config_value(key).is_some());
+    let is_true = |text: String| ["1", "on", "true", "y", "yes"].contains(&&*text.to_lowercase());
+    let needs_service = !(has(&[Key::AccessKeyId])
+        || has(&[Key::SecretAccessKey])
+        || has(&[Key::WebIdentityTokenFile, Key::RoleArn])
+        || has(&[Key::ContainerCredentialsRelativeUri])
+        || has(&[Key::ContainerCredentialsFullUri, Key::ContainerAuthorizationTokenFile])
+        || builder.get_config_value(&Key::SkipSignature).is_some_and(is_true));
+    if needs_service && std::env::var("AWS_EC2_METADATA_DISABLED").is_ok_and(is_true) {
+        let reason = "the environment has no access keys, and AWS_EC2_METADATA_DISABLED forbids \
+                      to ask the metadata service for those of this machine: set \
+                      AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or put them into ~/.aws";
+        return Err(reason.into());
+    }
+    Ok(match std::env::var("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
+        Ok(url) => builder.with_metadata_endpoint(url.trim_end_matches('/')),
+        Err(_) => builder,
+    })
 }
 
 /// The client for the bucket of a URL. `timeout` replaces the default limit for one request.

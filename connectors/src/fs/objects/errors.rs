@@ -26,6 +26,7 @@ pub(super) fn kind_of_text(text: &str) -> gear_core::effect::IoErrorKind {
         ("403 Forbidden", Denied),
         ("401 Unauthorized", Denied),
         ("//169.254.169.254/", Denied),
+        (METADATA_TOKEN, Denied),
         ("ExpiredToken", Denied),
         ("404 Not Found", Other),
         // S3 says so if the bucket is in another region.
@@ -62,7 +63,7 @@ fn advice(text: &str) -> &'static str {
 const ADVICE: [(&str, &str); 17] = [
     // With this address, a machine on EC2 begins to get its own access keys.
     (
-        "//169.254.169.254/latest/api/token",
+        METADATA_TOKEN,
         "; the environment has no access keys, and this machine has none of its own. For those of \
          a login, run `aws configure export-credentials --format env`. A container \
          on EC2 only gets those of its machine if the hop limit of the metadata service is 2",
@@ -100,6 +101,7 @@ const ADVICE: [(&str, &str); 17] = [
     ("403 Forbidden", LOOK_AT_KEYS),
     ("401 Unauthorized", LOOK_AT_KEYS),
 ];
+const METADATA_TOKEN: &str = "/latest/api/token";
 const NO_LENGTH: &str = "Content-Length Header missing";
 const NO_RANGE: &str = "non-partial response when range requested";
 const TRANSCODED: &str = "; the store does not send the object as it is stored. Google's does so \

@@ -27,16 +27,32 @@ pub use errors::{describe, is_too_large, is_undecided};
 /// simulators need none.
 pub(crate) struct Cloud {
     pub(crate) scheme: &'static str,
+    /// How the names of its variables begin.
+    variables: &'static str,
     absent: Absent,
 }
 
-pub(crate) const S3: Cloud = Cloud::new("s3://", "S3", "s3");
-pub(crate) const GCS: Cloud = Cloud::new("gs://", "Google Cloud Storage", "gcs");
-pub(crate) const AZURE: Cloud = Cloud::new("az://", "Azure Blob Storage", "azure");
+/// In this variable, a node names the variables of clouds that it has and keeps from its jobs.
+pub const WITHHELD_VARIABLES: &str = "GEAR_WITHHELD_VARIABLES";
+
+/// True for the name of a variable with a key or a setting of a cloud.
+#[must_use]
+pub fn is_of_cloud(variable: &str) -> bool {
+    [S3, GCS, AZURE].iter().any(|cloud| variable.starts_with(cloud.variables))
+}
+
+pub(crate) const S3: Cloud = Cloud::new("s3://", "S3", "s3", "AWS_");
+pub(crate) const GCS: Cloud = Cloud::new("gs://", "Google Cloud Storage", "gcs", "GOOGLE_");
+pub(crate) const AZURE: Cloud = Cloud::new("az://", "Azure Blob Storage", "azure", "AZURE_");
 
 impl Cloud {
-    const fn new(scheme: &'static str, name: &'static str, feature: &'static str) -> Self {
-        Self { scheme, absent: Absent { name, feature } }
+    const fn new(
+        scheme: &'static str,
+        name: &'static str,
+        feature: &'static str,
+        variables: &'static str,
+    ) -> Self {
+        Self { scheme, variables, absent: Absent { name, feature } }
     }
 }
 

@@ -13,7 +13,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::children::{ProcessGroup, environment};
+use super::children::ProcessGroup;
+use super::environment::environment;
 use crate::cluster::api::REQUEST_TIME_MAX;
 use crate::job::process::describe::{
     DESCRIBE, Description, MARK, MISFITS, OBSTACLE, WITH_OUTPUT, WITH_STATE,

@@ -1,7 +1,6 @@
 //! The child processes of a node: launches the binaries of jobs, watches them, and ends them.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::fmt::Display;
 use std::fs::File;
 use std::io;
@@ -31,6 +30,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::ask::how_to_run;
 use super::cgroups::{CgroupError, Cgroups, ProcessCgroup};
+use super::environment;
 use super::table::{ChildInfo, ChildState, ChildTable, PendingCommand};
 use crate::cluster::binaries::{Binaries, BinaryError};
 use crate::cluster::logs::LogWriter;
@@ -43,34 +43,6 @@ use crate::job::process::advice::for_cluster;
 use crate::job::process::ports::{JOB_PORTS, JobPorts};
 use crate::job::process::protocol::{CHILD, FromChild, Launch, ToChild, read, write};
 
-/// The environment variables that a job's process gets from its node: paths, language and time
-/// zone, backtraces of Rust, and the settings of HDFS and Kerberos. None of them holds a secret of
-/// the node. The process also gets the variables with which the checkpoint store is opened.
-const ENVIRONMENT: &[&str] = &[
-    "PATH",
-    "HOME",
-    "USER",
-    "LANG",
-    "LC_ALL",
-    "TZ",
-    "TMPDIR",
-    "RUST_BACKTRACE",
-    "HADOOP_CONF_DIR",
-    "HADOOP_HOME",
-    "HADOOP_USER_NAME",
-    "HADOOP_PROXY_USER",
-    "HADOOP_TOKEN_FILE_LOCATION",
-    "KRB5_CONFIG",
-    "KRB5CCNAME",
-    "KRB5_CLIENT_KTNAME",
-    "GEAR_HDFS_CALL_SECONDS",
-    "GEAR_HDFS_WAIT_SECONDS",
-    HUGE_PAGES.0,
-];
-/// Lets the memory of a job's process have huge pages, on machines whose kernel leaves that to
-/// programs. State is read in random order. With pages of 4 KiB, the processor often has to search
-/// for the page first, which takes most time on a virtual machine.
-const HUGE_PAGES: (&str, &str) = ("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1");
 /// After these words, the reason why a process has ended quotes its log. The dashboard finds them.
 const LOG_FOLLOWS: &str = "the end of its log: ";
 /// Time between two requests for a child's status.
@@ -465,11 +437,6 @@ fn cannot_run(binary: &Path, error: &io::Error) -> String {
     }
 }
 
-/// The variables of [`ENVIRONMENT`] that are set.
-pub(super) fn environment() -> impl Iterator<Item = (&'static str, OsString)> {
-    ENVIRONMENT.iter().filter_map(|name| Some((*name, std::env::var_os(name)?)))
-}
-
 /// Starts a job's binary, in a process group of its own and with a readable process title.
 async fn spawn(
     binary: &Path,
@@ -481,8 +448,7 @@ async fn spawn(
     for _ in 0..BUSY_RETRIES {
         let mut program = Program::new(binary);
         program.arg0(title).env_clear().env(CHILD, "1").process_group(0).kill_on_drop(true);
-        program.env(HUGE_PAGES.0, HUGE_PAGES.1).envs(environment());
-        program.envs(crate::job::drivers::store::environment(&config.checkpoints));
+        program.envs(environment::of_process(&config.checkpoints));
         program.env(CACHE_FOLDER, &config.cache);
         program.envs(config.ports.range.map(|range| (JOB_PORTS, range.to_string())));
         program.stdin(input.try_clone()?).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -3,6 +3,7 @@
 pub(crate) mod ask;
 pub(super) mod cgroups;
 mod children;
+mod environment;
 mod table;
 
 pub use ask::DescribeError;
