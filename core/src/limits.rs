@@ -242,6 +242,10 @@ pub const EPOCH_INTERVAL_DEFAULT: Duration = Duration::from_secs(1);
 pub const LAST_EPOCH_WAIT: Duration = Duration::from_secs(5);
 /// Committed epochs whose objects are kept: the last, and one more to fall back to.
 pub const EPOCHS_RETAINED: usize = 2;
+/// Numbers of epochs that an app skips when it falls back behind a damaged record. Sinks name their
+/// output by epochs, so the number of the lost one must not come again. It is unknown, but only
+/// cancelled epochs lie between it and the one before.
+pub const EPOCHS_SKIPPED_AT_FALL_BACK: u64 = 1_000;
 /// After this many objects, a task merges the last ones, or writes a full snapshot if much of its
 /// state has changed.
 pub const SNAPSHOT_CHAIN_MAX: usize = 12;

@@ -13,6 +13,7 @@ pub(crate) mod not_local;
 pub mod objects;
 pub(crate) mod output_folders;
 mod performer;
+pub(crate) mod receipts;
 pub(crate) mod stale_copies;
 
 use std::sync::Arc;

@@ -10,8 +10,8 @@ use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use crate::driver::Registry;
 use crate::fs::hidden::{is_below_hidden, is_skipped};
 use crate::fs::identity::{identity, of_inode};
-use crate::fs::io_error;
 use crate::fs::local::{not_a_folder, occupied};
+use crate::fs::{io_error, receipts};
 use crate::kafka::model::ModelConsumers;
 use crate::random::{SplitMix, mix};
 
@@ -35,6 +35,8 @@ pub struct ModelDisk {
     synced_names: BTreeMap<String, u64>,
     /// The files that the current process has synced and not published.
     staged: BTreeSet<String>,
+    /// The [receipts] of pending files. They are durable, and no list shows them.
+    receipts: BTreeSet<String>,
     /// The file that `stat` saw under a path. Reads continue with it, like reads of an open file,
     /// even if another file has taken the name.
     opened: BTreeMap<String, u64>,
@@ -76,6 +78,7 @@ impl ModelDisk {
             names: BTreeMap::new(),
             synced_names: BTreeMap::new(),
             staged: BTreeSet::new(),
+            receipts: BTreeSet::new(),
             opened: BTreeMap::new(),
             number: 0,
             printed: Vec::new(),
@@ -333,6 +336,7 @@ impl ModelDisk {
             IoRequest::Remove { path } => {
                 self.names.remove(path);
                 self.staged.remove(path);
+                self.receipts.remove(path);
                 Ok(())
             }
             IoRequest::Print { bytes } => {
@@ -421,7 +425,14 @@ impl ModelDisk {
     }
 
     fn publish(&mut self, from: &str, to: &str) -> Result<(), IoError> {
+        let receipt = receipts::receipt_of(from);
         match (self.names.get(from).copied(), self.names.get(to).copied()) {
+            (None, None)
+                if let Some(receipt) =
+                    receipt.as_ref().filter(|it| !self.receipts.contains(*it)) =>
+            {
+                Err(receipts::lost(from, receipt))
+            }
             (None, None) if self.staged.contains(from) => Err(missing(from)),
             // An earlier attempt has published it, and its reader may have taken it since.
             (None, _) => Ok(()),
@@ -433,6 +444,7 @@ impl ModelDisk {
                 self.names.remove(from);
                 self.synced_names.remove(from);
                 self.staged.remove(from);
+                self.receipts.extend(receipt);
                 self.names.insert(to.to_owned(), id);
                 // The name is durable, but the content is what was synced. So a sink that forgets
                 // to sync loses it in a crash.
@@ -532,7 +544,9 @@ impl Files for ModelDisk {
             return Ok(0);
         }
         let content = id.and_then(|id| self.files.get(id)).ok_or_else(|| missing(path))?;
-        let shown = (content.now.len() as u64 * self.shown / 1_000) as usize;
+        // Only input arrives bit by bit.
+        let shown = if path.contains("/.staged/") { 1_000 } else { self.shown };
+        let shown = (content.now.len() as u64 * shown / 1_000) as usize;
         let from = usize::try_from(offset).unwrap_or(usize::MAX).min(content.now.len());
         let is_late = self.late > 0 && self.random.below(1_000) < self.late;
         if is_late || from >= shown && from < content.now.len() {

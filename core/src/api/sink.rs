@@ -99,6 +99,11 @@ pub trait SinkConnector: Send + Sync + 'static {
     fn forget_visible(&self, sink_state: &[u8]) -> Result<Vec<u8>, String> {
         Ok(self.inherit(sink_state, true)?.unwrap_or_else(|| sink_state.to_vec()))
     }
+
+    /// Called when a job in one process has finished or stopped, and its commit log says that all
+    /// output is visible. No start repeats this output, so marks of its delivery can go. The call
+    /// may block, and a crash can come in its place.
+    fn clean_up(&self) {}
 }
 
 /// An object of the checkpoint store, with the length and checksum that show whether it is intact.

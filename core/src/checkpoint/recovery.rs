@@ -15,6 +15,7 @@ use crate::api::sink::{ObjectRef, Pending};
 use crate::api::source::{ARRIVALS, Partition, WHOLE_SOURCE, called, group, grows};
 use crate::checkpoint::plan::{AppPlan, Guarantee, ProcessorPlan};
 use crate::id::{Epoch, LogNumber, TaskId};
+use crate::limits::EPOCHS_SKIPPED_AT_FALL_BACK;
 use crate::message::{TaskDeployment, TaskSnapshot};
 
 /// The epoch from which an app continues.
@@ -79,7 +80,8 @@ pub enum RecoveryError {
     },
 }
 
-/// Chooses the last committed epoch, or the one before a damaged record if this is harmless.
+/// Chooses the last committed epoch, or the one before a damaged record if this is harmless. The
+/// latter gets a number above that of the lost epoch, whose output may be visible.
 ///
 /// # Errors
 /// [`RecoveryError::Damaged`] if it may not be harmless, and the user has not accepted this.
@@ -110,6 +112,13 @@ pub fn choose(history: &History, plan: &AppPlan) -> Result<Choice, RecoveryError
         let closed = history.closed.unwrap_or_default().min(record.epoch);
         record.sinks_committed = record.sinks_committed.max(closed);
         plan.heirs.reopen(&mut record);
+        if damaged.is_some() && !record.finished && plan.processors.iter().any(|it| it.sink) {
+            let is_visible = record.sinks_committed >= record.epoch;
+            record.epoch = Epoch(record.epoch.0.saturating_add(EPOCHS_SKIPPED_AT_FALL_BACK));
+            if is_visible {
+                record.sinks_committed = record.epoch;
+            }
+        }
         record
     });
     Ok(Choice { record, passed_over: damaged.cloned() })

@@ -272,6 +272,9 @@ pub trait SinkAdmin: Send + Sync {
     /// As there.
     fn check(&self, name: &str, files: &mut dyn Files) -> Result<bool, String>;
 
+    /// See [`SinkConnector::clean_up`].
+    fn clean_up(&self) {}
+
     /// The I/O with which one task would write these encoded records and make them visible. A
     /// simulator compares it with the job's output.
     ///
@@ -317,6 +320,10 @@ impl<S: SinkConnector> SinkAdmin for S {
 
     fn forget_visible(&self, sink_state: &[u8]) -> Result<Vec<u8>, String> {
         SinkConnector::forget_visible(self, sink_state)
+    }
+
+    fn clean_up(&self) {
+        SinkConnector::clean_up(self);
     }
 
     fn check(&self, name: &str, files: &mut dyn Files) -> Result<bool, String> {

@@ -116,6 +116,10 @@ impl<T: Record, F: Faults> SinkConnector for FoldersSink<T, F> {
         self.files.place()
     }
 
+    fn clean_up(&self) {
+        self.files.clean_up();
+    }
+
     /// As for a sink with one folder.
     fn inherit(&self, state: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
         if self.files.is_batched() {
@@ -219,9 +223,12 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
         if self.root.protocol.write_ahead_log().is_some() {
             return self.root.check(pending, restored, files);
         }
-        let states = pending.iter().map(|pending| Ok(Divided::decode(&pending.bytes)?.root));
-        let states: Vec<SinkState> = states.collect::<Result<_, String>>()?;
-        self.root.check_folder(&states, restored, true, files)
+        let states = pending.iter().map(|pending| Divided::decode(&pending.bytes));
+        let states: Vec<Divided> = states.collect::<Result<_, _>>()?;
+        let roots: Vec<SinkState> = states.iter().map(|state| state.root.clone()).collect();
+        let all = states.iter().flat_map(|state| state.folders.values()).chain(&roots);
+        Ok(self.root.check_folder(&roots, restored, true, files)?
+            && self.root.check_staged(&Vec::from_iter(all), restored, files)?)
     }
 
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
@@ -231,7 +238,9 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
         let mut roots = Vec::new();
         let mut folders: BTreeMap<String, Vec<(u32, SinkState)>> = BTreeMap::new();
         for pending in pending {
-            let state = Divided::decode(&pending.bytes)?;
+            let mut state = Divided::decode(&pending.bytes)?;
+            let all = state.folders.values_mut().chain([&mut state.root]);
+            all.for_each(|state| self.root.start_check.forget_published(state));
             self.root.clear_after(state.folders.values().chain([&state.root]), cx);
             roots.push((pending.index, state.root));
             for (folder, state) in state.folders {
@@ -242,6 +251,7 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
         for (folder, states) in folders {
             let mut chosen = self.begin(&folder);
             chosen.writer.resume(states, cx);
+            self.root.superseded.adopt(&mut chosen.writer.superseded);
             self.writers.insert(folder, chosen);
         }
         Ok(())
@@ -366,12 +376,12 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
     }
 
     fn commit(&mut self, epoch: Epoch, cx: &mut SinkContext<'_>) -> Result<(), String> {
-        self.root.commit(epoch, cx)?;
         for chosen in self.writers.values_mut() {
-            chosen.writer.commit(epoch, cx)?;
+            chosen.writer.publish_until(epoch, cx);
+            self.root.superseded.adopt(&mut chosen.writer.superseded);
         }
         self.writers.retain(|_, chosen| !chosen.writer.is_done());
-        Ok(())
+        self.root.commit(epoch, cx)
     }
 }
 
@@ -457,6 +467,6 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
     /// True if all its output is visible.
     fn is_done(&self) -> bool {
         let has_files = self.open.is_some() || !self.adopted.is_empty() || !self.closed.is_empty();
-        !has_files && self.superseded.is_empty() && self.buffered == 0
+        !has_files && self.buffered == 0
     }
 }

@@ -15,7 +15,7 @@ use super::{ROLL_AFTER_DEFAULT, ROLL_BYTES_DEFAULT};
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::format::Format;
 use crate::fs::output_folders::OutputFolder;
-use crate::fs::{self, capabilities};
+use crate::fs::{self, capabilities, receipts};
 use crate::kit::sink::state::SinkState as BatchSinkState;
 use at_most_once::Direct;
 use batched::{Batched, Compression, Pack, Packing, Plan};
@@ -31,7 +31,9 @@ mod escaped;
 mod folders;
 pub(crate) mod own_folders;
 mod owner;
+mod start_check;
 pub(crate) mod state;
+mod superseded;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -257,7 +259,8 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
             true => Protocol::WriteAhead(Box::new(Batched::new(self, task))),
             false => Protocol::Rename,
         };
-        FilesWriter { roll_bytes: self.roll_bytes, roll_after, protocol, ..new }
+        let (roll_bytes, parallelism) = (self.roll_bytes, task.parallelism);
+        FilesWriter { roll_bytes, roll_after, protocol, parallelism, ..new }
     }
 
     /// On a file system with leases, only the epochs close files, and others see an open one as
@@ -275,6 +278,21 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
 
     fn place(&self) -> Option<String> {
         Some(self.names.folder.clone())
+    }
+
+    /// Removes the receipts of a local folder. If that fails, they only take room.
+    fn clean_up(&self) {
+        if capabilities(&self.names.folder).is_remote {
+            return;
+        }
+        let folder = self.names.staged_folder();
+        for entry in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
+            let path = format!("{folder}/{}", entry.file_name().display());
+            if receipts::subject_of(&path).is_some() && self.names.parse_staged(&path).is_some() {
+                let _ = std::fs::remove_file(path);
+            }
+        }
+        let _ = std::fs::remove_dir(folder);
     }
 
     /// A savepoint's sink state names files of another app. Only an app that writes to the same

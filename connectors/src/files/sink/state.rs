@@ -7,12 +7,13 @@ use gear_core::api::Files;
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::id::{Attempt, Epoch};
 use gear_core::time::WallTime;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::at_most_once::DirectFile;
 use super::batched;
 use crate::fs::hidden::is_hidden;
-use crate::fs::io_error;
+use crate::fs::{io_error, receipts};
 use crate::kit::sink::batch::BatchId;
 use crate::versioned;
 
@@ -20,6 +21,8 @@ const TAG: u8 = b'F';
 /// The tag of [`Divided`].
 const TAG_DIVIDED: u8 = b'D';
 const VERSION: u8 = 1;
+/// The mount point follows. Sinks on the root disk keep the version that releases read.
+const VERSION_WITH_MOUNT: u8 = 2;
 const WHAT: &str = "the saved state of a file sink";
 /// A task's index in a file name has at least this many digits, so that the names sort.
 const INDEX_DIGITS: usize = 5;
@@ -35,6 +38,9 @@ pub(crate) struct SinkState {
     pub(crate) generation: u64,
     pub(crate) closed: Vec<Closed>,
     pub(crate) open: Option<Open>,
+    /// Where the disk of a local folder was mounted, unless it is the root disk.
+    #[serde(skip)]
+    pub(crate) mount: Option<String>,
 }
 
 /// The folder of the files and the parts of their names.
@@ -66,12 +72,27 @@ pub(crate) struct Open {
 
 impl SinkState {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        versioned::encode(TAG, VERSION, self)
+        encode(TAG, self, self.mount.as_ref())
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        versioned::decode(TAG, VERSION, WHAT, bytes)
+        decode(TAG, bytes).map(|(state, mount)| Self { mount, ..state })
     }
+}
+
+fn encode(tag: u8, state: &impl Serialize, mount: Option<&String>) -> Result<Vec<u8>, String> {
+    match mount {
+        None => versioned::encode(tag, VERSION, state),
+        Some(mount) => versioned::encode(tag, VERSION_WITH_MOUNT, &(state, mount)),
+    }
+}
+
+fn decode<T: DeserializeOwned>(tag: u8, bytes: &[u8]) -> Result<(T, Option<String>), String> {
+    if bytes.get(1) == Some(&VERSION) {
+        return Ok((versioned::decode(tag, VERSION, WHAT, bytes)?, None));
+    }
+    let (state, mount) = versioned::decode(tag, VERSION_WITH_MOUNT, WHAT, bytes)?;
+    Ok((state, Some(mount)))
 }
 
 /// What a task's sink had staged at the barrier if its records choose their folders.
@@ -85,7 +106,7 @@ pub(crate) struct Divided {
 
 impl Divided {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        versioned::encode(TAG_DIVIDED, VERSION, self)
+        encode(TAG_DIVIDED, self, self.root.mount.as_ref())
     }
 
     /// Also decodes the state of a sink whose records did not choose yet.
@@ -93,7 +114,8 @@ impl Divided {
         if bytes.first() == Some(&TAG) {
             return Ok(Self { root: SinkState::decode(bytes)?, folders: BTreeMap::new() });
         }
-        versioned::decode(TAG_DIVIDED, VERSION, WHAT, bytes)
+        let (Self { root, folders }, mount) = decode(TAG_DIVIDED, bytes)?;
+        Ok(Self { root: SinkState { mount, ..root }, folders })
     }
 }
 
@@ -194,20 +216,44 @@ impl Names {
         epoch_in(path.strip_prefix(&self.folder)?.strip_prefix('/')?, &self.prefix)
     }
 
-    fn is_staged(&self, path: &str) -> bool {
-        let fields = path
-            .strip_prefix(&self.folder)
-            .and_then(|rest| rest.strip_prefix("/.staged/"))
-            .and_then(|rest| rest.strip_prefix(&self.prefix))
-            .and_then(|rest| rest.strip_prefix('-'));
-        fields.is_some_and(|fields| {
-            let fields: Vec<&str> = fields.split('-').collect();
-            let hex = |field: &&str| {
-                !field.is_empty() && field.bytes().all(|digit| digit.is_ascii_hexdigit())
-            };
-            (3..=4).contains(&fields.len()) && fields.iter().all(hex)
-        })
+    /// The folder that has the staged files. A prefix can have folders of its own.
+    pub(crate) fn staged_folder(&self) -> String {
+        let mut any = self.staged(0, 0, Attempt(0), 0);
+        any.truncate(any.rfind('/').expect("it is in `.staged`"));
+        any
     }
+
+    /// What [`Self::staged`] has made the name of a file from, or that of its receipt.
+    pub(crate) fn parse_staged(&self, path: &str) -> Option<StagedName> {
+        let path = receipts::plain(path);
+        let [index, generation, attempt, number] = self.staged_fields(&path)?[..] else {
+            return None;
+        };
+        let hex = |field| u64::from_str_radix(field, 16).ok();
+        let (index, number) = (index.parse().ok()?, number.parse().ok()?);
+        Some(StagedName { index, generation: hex(generation)?, attempt: hex(attempt)?, number })
+    }
+
+    fn staged_fields<'a>(&self, path: &'a str) -> Option<Vec<&'a str>> {
+        let name = path.strip_prefix(&self.folder)?.strip_prefix("/.staged/")?;
+        Some(name.strip_prefix(&self.prefix)?.strip_prefix('-')?.split('-').collect())
+    }
+
+    /// Also true for the names of the first release, which have no attempt.
+    fn is_staged(&self, path: &str) -> bool {
+        let is_hex = |field: &&str| u64::from_str_radix(field, 16).is_ok();
+        self.staged_fields(&receipts::plain(path))
+            .is_some_and(|fields| (3..=4).contains(&fields.len()) && fields.iter().all(is_hex))
+    }
+}
+
+/// The numbers in the name of a staged file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct StagedName {
+    pub(crate) index: u32,
+    pub(crate) generation: u64,
+    pub(crate) attempt: u64,
+    pub(crate) number: u64,
 }
 
 /// The epoch in the name of a visible file, if a sink with this prefix has written it.

@@ -24,13 +24,15 @@ use gear_core::time::WallTime;
 use super::at_most_once::Direct;
 use super::batched::Batched;
 use super::owner;
+use super::start_check::{self, StartCheck};
 use super::state::{Closed, Names, Open, SinkState};
+use super::superseded::Superseded;
 use crate::faults::{Fault, Faults, NoFaults};
 use crate::files::{ROLL_AFTER_DEFAULT, ROLL_BYTES_DEFAULT, WRITE_BYTES};
 use crate::format::Format;
-use crate::fs::local::{Claim, Claims};
+use crate::fs::local::{Claim, Claims, mounts};
 use crate::fs::not_local::not_local;
-use crate::fs::{capabilities, leftovers};
+use crate::fs::{capabilities, leftovers, receipts};
 
 /// How the output of a task becomes visible.
 pub(super) enum Protocol<T: Record, F> {
@@ -78,10 +80,12 @@ pub struct FilesWriter<T: Record, F: Faults = NoFaults> {
     pub(super) adopted: Vec<Closed>,
     /// Closed files whose epoch has not committed yet.
     pub(super) closed: Vec<Closed>,
-    /// Staged files that recovery has copied, and those that earlier starts have left behind. Each
-    /// is removed once a saved state that does not refer to it has committed; the epoch is set when
-    /// that state is written.
-    pub(super) superseded: Vec<(Option<Epoch>, String)>,
+    pub(super) superseded: Superseded,
+    /// How many tasks the sink has.
+    pub(super) parallelism: u32,
+    pub(super) start_check: StartCheck,
+    /// Where the disk of the folder is mounted, unless it is the root disk or a model.
+    pub(super) mount: Option<String>,
     pub(super) unsynced: bool,
     /// Keeps other jobs from writing to the folder.
     pub(super) claim: Option<Arc<Claim>>,
@@ -119,17 +123,19 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
         }
         let states = pending.iter().map(|pending| SinkState::decode(&pending.bytes));
         let states: Vec<SinkState> = states.collect::<Result<_, _>>()?;
-        self.check_folder(&states, restored, false, files)
+        Ok(self.check_folder(&states, restored, false, files)?
+            && self.check_staged(&Vec::from_iter(&states), restored, files)?)
     }
 
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
         if let Protocol::WriteAhead(batched) = &mut self.protocol {
             return batched.batches.open(pending, cx);
         }
-        let states = pending
+        let mut states = pending
             .iter()
             .map(|pending| Ok((pending.index, SinkState::decode(&pending.bytes)?)))
             .collect::<Result<Vec<_>, String>>()?;
+        states.iter_mut().for_each(|(_, state)| self.start_check.forget_published(state));
         self.clear_after(states.iter().map(|(_, state)| state), cx);
         self.resume(states, cx);
         Ok(())
@@ -213,21 +219,8 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
                 self.idle(cx);
             }
         }
-        self.closed.retain(|file| {
-            if file.epoch > epoch {
-                return true;
-            }
-            let (from, to) = (file.staged.clone(), file.visible.clone());
-            cx.io.submit(IoRequest::Publish { from, to });
-            false
-        });
-        self.superseded.retain(|(since, path)| {
-            let gone = since.is_some_and(|since| since <= epoch);
-            if gone {
-                cx.io.submit(IoRequest::Remove { path: path.clone() });
-            }
-            !gone
-        });
+        self.publish_until(epoch, cx);
+        self.superseded.on_commit(epoch, cx.io);
         Ok(())
     }
 }
@@ -249,7 +242,10 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
             open: None,
             adopted: Vec::new(),
             closed: Vec::new(),
-            superseded: Vec::new(),
+            superseded: Superseded::default(),
+            parallelism: 1,
+            start_check: StartCheck::default(),
+            mount: None,
             unsynced: false,
             claim: None,
             protocol: Protocol::Rename,
@@ -282,6 +278,11 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         if let Some(claims) = Claims::of(files) {
             only_looks = claims.only_looks();
             if self.claim.is_none() && is_local {
+                let own = states.iter().filter(|state| state.names.folder == *folder);
+                for mount in own.filter_map(|state| state.mount.as_ref()) {
+                    mounts::check_mounted(folder, mount)?;
+                }
+                self.mount = mounts::mount_point(folder);
                 self.claim = claims.take(folder, prefix)?;
             }
             if claims.is_clean(folder, prefix) {
@@ -295,6 +296,30 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
             claims.note_clean(folder, prefix);
         }
         Ok(is_clean)
+    }
+
+    /// Makes sure that the staged files are as these sink states say, and notes all others as
+    /// leftovers. False if that needs another time slice.
+    pub(super) fn check_staged(
+        &mut self,
+        states: &[&SinkState],
+        restored: Epoch,
+        files: &mut dyn Files,
+    ) -> Result<bool, String> {
+        let is_done = self.start_check.run(states, restored, files)?;
+        if is_done {
+            let Self { names, index, parallelism, .. } = self;
+            self.superseded.extend(start_check::leftovers(names, *index, *parallelism, files));
+        }
+        Ok(is_done)
+    }
+
+    /// Makes the files visible that were closed up to this epoch, which has committed.
+    pub(super) fn publish_until(&mut self, epoch: Epoch, cx: &mut SinkContext<'_>) {
+        for file in self.closed.extract_if(.., |file| file.epoch <= epoch) {
+            self.superseded.extend(receipts::receipt_of(&file.staged));
+            cx.io.submit(IoRequest::Publish { from: file.staged, to: file.visible });
+        }
     }
 
     /// Says that the open files of these sink states are complete, and notes that the starts which
@@ -313,7 +338,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
             let staged = staged.chain(open.iter().map(|file| &file.staged));
             left.extend(staged.filter_map(|staged| leftovers::all_like(staged)));
         }
-        self.superseded.extend(left.into_iter().map(|all| (None, all)));
+        self.superseded.extend(left);
     }
 
     /// Continues from what the tasks with these numbers have saved.
@@ -324,6 +349,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         self.barrier = Some(cx.wall);
         for (index, state) in states {
             for Closed { staged, visible, .. } in state.closed {
+                self.superseded.extend(receipts::receipt_of(&staged));
                 cx.io.submit(IoRequest::Publish { from: staged, to: visible });
             }
             if let Some(open) = state.open {
@@ -366,15 +392,14 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
             let Open { staged, len, crc, .. } = open;
             self.closed.push(Closed { epoch, staged, visible, len, crc });
         }
-        self.superseded.iter_mut().for_each(|(since, _)| {
-            since.get_or_insert(epoch);
-        });
+        self.superseded.on_barrier(epoch, last);
         let state = SinkState {
             epoch,
             names: self.names.clone(),
             generation: self.generation,
             closed: self.closed.clone(),
             open: self.open.clone(),
+            mount: self.mount.clone(),
         };
         if F::has(Fault::PublishBeforeRecord) {
             self.commit(epoch, cx)?;
@@ -392,7 +417,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
     fn name_staged(&mut self) -> String {
         self.staged += 1;
         let names = self.root.as_ref().unwrap_or(&self.names);
-        names.staged(self.index, self.generation, self.attempt, self.staged)
+        receipts::pending(names.staged(self.index, self.generation, self.attempt, self.staged))
     }
 
     /// Continues with the file that was open in a saved state. If it belongs to another task, it is
@@ -405,7 +430,7 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         if F::has(Fault::RemoveBeforeRecord) {
             cx.io.submit(IoRequest::Remove { path: from });
         } else {
-            self.superseded.push((None, from));
+            self.superseded.extend([from]);
         }
         if index == self.index && self.open.is_none() && !self.format.has_header() {
             self.open = Some(Open { staged, len, crc, since });

@@ -12,7 +12,7 @@ use gear_core::api::files::FileTimes;
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use gear_core::time::WallTime;
-use rustix::fs::{CWD, RenameFlags, major, minor, renameat_with};
+use rustix::fs::{major, minor};
 use rustix::io::Errno;
 
 use crate::fs::ONCE;
@@ -24,13 +24,16 @@ use crate::random::mix;
 
 mod claims;
 pub(crate) mod find;
+pub(crate) mod mounts;
 pub(crate) mod once;
+mod publish;
 mod system;
 mod write_back;
 
 pub use claims::set_owner;
 pub(crate) use claims::{Claim, Claims};
 use once::Once;
+use publish::publish;
 pub(crate) use system::Local;
 use write_back::WriteBack;
 
@@ -593,68 +596,6 @@ fn copy_prefix(from: &str, to: &str, len: u64, crc: u32) -> Result<(), IoError> 
         return Err(damaged(from, reason));
     }
     target.sync_all().map_err(|error| failed(to, &error))
-}
-
-/// Gives a staged file its visible name. `is_staged` says that this process has written the file
-/// and has not published it.
-///
-/// At any moment the file has one of the two names. So if its staged name is gone, an earlier
-/// attempt has published it. Since then a reader may have moved or removed it, which is the normal
-/// use of an output folder.
-fn publish(from: &str, to: &str, is_staged: bool) -> Result<(), IoError> {
-    let renamed = match rename_new(from, to) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => match fs::symlink_metadata(from) {
-            Ok(_) => {
-                create_parent(to)?;
-                rename_new(from, to)
-            }
-            Err(_) if is_staged && fs::symlink_metadata(to).is_err() => {
-                return Err(taken(from));
-            }
-            Err(_) => Ok(()),
-        },
-        renamed => renamed,
-    };
-    match renamed {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            let metadata =
-                |path: &str| fs::symlink_metadata(path).map_err(|error| failed(path, &error));
-            let (source, target) = (metadata(from)?, metadata(to)?);
-            if (target.dev(), target.ino()) == (source.dev(), source.ino()) {
-                // An earlier version of Gear was stopped between its two steps.
-                return fs::remove_file(from).map_err(|error| failed(from, &error));
-            }
-            Err(occupied(to))
-        }
-        renamed => renamed.map_err(|error| not_renamed(from, to, &error)),
-    }
-}
-
-/// The error of a file that cannot get its visible name.
-fn not_renamed(from: &str, to: &str, error: &io::Error) -> IoError {
-    let failed = failed(to, error);
-    if !is(error, Errno::XDEV) {
-        return in_the_way(to).unwrap_or(failed);
-    }
-    let reason = format!(
-        "the file cannot get this name in one step, because the folder is on another disk than \
-         `{from}`, or has a quota of its own: keep all folders of a sink on one disk"
-    );
-    IoError { reason, ..failed }
-}
-
-/// Renames a file unless there is one of the new name, which is not ours.
-fn rename_new(from: &str, to: &str) -> io::Result<()> {
-    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
-        // Not every file system can do both in one step.
-        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
-            if fs::symlink_metadata(to).is_ok() {
-                return Err(io::ErrorKind::AlreadyExists.into());
-            }
-            fs::rename(from, to)
-        }
-        renamed => Ok(renamed?),
-    }
 }
 
 /// The reader of an output folder may also remove the folder.

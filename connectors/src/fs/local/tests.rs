@@ -107,7 +107,7 @@ fn a_task_that_starts_again_and_again_leaves_one_copy_of_its_file() {
 #[test]
 fn a_folder_on_another_disk_is_told() {
     let error = io::Error::from_raw_os_error(Errno::XDEV.raw_os_error());
-    let told = not_renamed("out/.staged/a", "out/b/a", &error).to_string();
+    let told = publish::not_renamed("out/.staged/a", "out/b/a", &error).to_string();
     assert!(told.starts_with("out/b/a") && told.contains("another disk than `out/.st"), "{told}");
 }
 

@@ -119,16 +119,16 @@ impl<'a> Command<'a> {
 }
 
 /// What the driver answers: a line for each warning, and then the id that a check has found.
-pub(super) struct Reply {
-    pub(super) warnings: Vec<String>,
-    pub(super) output_id: Option<String>,
+pub(crate) struct Reply {
+    pub(crate) warnings: Vec<String>,
+    pub(crate) output_id: Option<String>,
 }
 
 impl Reply {
     /// Stands before the id. UTF-8 never has it.
     const SEPARATOR: u8 = 0xff;
 
-    pub(super) fn encode(self) -> Vec<u8> {
+    pub(crate) fn encode(self) -> Vec<u8> {
         let lines = self.warnings.into_iter().flat_map(|it| (one_line(it) + "\n").into_bytes());
         let id = self.output_id.map(|id| [&[Self::SEPARATOR], id.as_bytes()].concat());
         lines.chain(id.unwrap_or_default()).collect()

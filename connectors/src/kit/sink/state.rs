@@ -20,7 +20,7 @@ pub(crate) struct SinkState {
     pub(crate) place: String,
     /// What [`Writer::identify`](super::Writer::identify) has found there.
     #[serde(skip)]
-    pub(super) output_id: Option<String>,
+    pub(crate) output_id: Option<String>,
     /// The layout of the task's own batches.
     pub(crate) layout: Vec<u8>,
     /// How many objects at the front of those beside this sink state belong to no batch any more.

@@ -325,6 +325,9 @@ pub(crate) fn run_with(
     }
     let mut report = ended?;
     report.state = folder;
+    if !matches!(report.outcome, Outcome::Failed { .. }) {
+        job.sinks.iter().for_each(|sink| sink.connector.clean_up());
+    }
     if matches!(report.outcome, Outcome::Finished { .. }) {
         store.clear_cache();
     }

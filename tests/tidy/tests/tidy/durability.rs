@@ -25,6 +25,7 @@ const WRITERS: &[(&str, &str)] = &[
     ("connectors/src/fs/durable.rs", "the one way"),
     ("connectors/src/fs/local/claims.rs", "a lock, which ends with its process"),
     ("connectors/src/fs/local/mod.rs", "output that grows, which a sink syncs at each barrier"),
+    ("connectors/src/fs/local/publish.rs", "the renames of that output"),
     ("connectors/src/fs/local/write_back.rs", "syncs in the background"),
     ("net/src/shared/folder.rs", "sockets, which end with their process"),
     ("node/src/cluster/api/nodes/folders.rs", "a probe, which is removed at once"),

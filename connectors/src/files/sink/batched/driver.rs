@@ -3,16 +3,16 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
+use gear_core::api::Files;
 use gear_core::api::driver::{Connection, Driver};
-use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
-use gear_core::id::Attempt;
 
 use super::layout::{Layout, Pack};
-use crate::files::sink::state::Names;
+use super::publisher::Publisher;
+use crate::fs::local::mounts::mount_point;
 use crate::fs::{AnyPerformer, capabilities, index_of, io_error, readers};
 use crate::kit::Batch;
-use crate::kit::sink::batch::{BatchId, Command};
+use crate::kit::sink::batch::{Command, Reply};
 
 /// The name of the driver. It has no settings: each call names its folder.
 pub(crate) const SERVICE: &str = "whole files";
@@ -69,12 +69,17 @@ impl Connection for Writer {
             // The sink has looked at the folder.
             None => Ok(()),
         };
-        done.map(|()| Vec::new()).map_err(|error| match error.kind {
-            // Keys that were right at the start may have expired, and a person can renew them.
-            IoErrorKind::Denied if is_objects && batch.is_some() => {
-                IoError { kind: IoErrorKind::Unavailable, ..error }
+        // The id of a local folder is its disk, which the sink looks for at its next start.
+        let is_local = batch.is_none() && !capabilities(folder).is_remote;
+        let output_id = is_local.then(|| mount_point(folder)).flatten();
+        done.map(|()| Reply { warnings: Vec::new(), output_id }.encode()).map_err(|error| {
+            match error.kind {
+                // Keys that were right at the start may have expired, and a person can renew them.
+                IoErrorKind::Denied if is_objects && batch.is_some() => {
+                    IoError { kind: IoErrorKind::Unavailable, ..error }
+                }
+                _ => error,
             }
-            _ => error,
         })
     }
 }
@@ -91,59 +96,12 @@ impl Writer {
                 objects::create_all(files.iter().map(pack).collect::<Result<_, _>>()?)
             });
         }
-        for file in &files {
-            if !self.exists(&file.0) {
-                let (path, bytes) = pack(file)?;
-                self.create(names, batch.id, &path, bytes)?;
-            }
-        }
-        self.remove_leftovers(names, batch.id);
-        Ok(())
-    }
-
-    fn list(&mut self, path: &str) -> Vec<FileInfo> {
-        self.files[index_of(path)].list(path).unwrap_or_default()
-    }
-
-    fn exists(&mut self, path: &str) -> bool {
-        self.list(path).iter().any(|file| file.path == path)
-    }
-
-    /// Writes a file under a name that no other process uses, and renames it.
-    fn create(
-        &mut self,
-        names: &Names,
-        id: BatchId,
-        path: &str,
-        bytes: Vec<u8>,
-    ) -> Result<(), IoError> {
-        let staged = names.staged(id.index, id.start, Attempt(random()), id.number);
-        let len = bytes.len() as u64;
-        let requests = [
-            IoRequest::Write { path: staged.clone(), offset: 0, bytes },
-            IoRequest::Sync { path: staged.clone() },
-            IoRequest::Write { path: staged.clone(), offset: len, bytes: Vec::new() },
-            IoRequest::Publish { from: staged.clone(), to: path.to_owned() },
-        ];
-        let created = requests.iter().try_for_each(|request| self.performer.perform(request));
-        if created.is_err() {
-            let _ = self.performer.perform(&IoRequest::Remove { path: staged });
-        }
-        // Another process may have been faster.
-        created.or_else(|error| if self.exists(path) { Ok(()) } else { Err(error) })
-    }
-
-    /// Removes what killed processes have staged for a batch that is now delivered.
-    fn remove_leftovers(&mut self, names: &Names, id: BatchId) {
-        let any = names.staged(id.index, id.start, Attempt(0), id.number);
-        let (begin, end) = any.rsplit_once("-0-").expect("the name has the attempt");
-        let staged = self.list(&format!("{}/.staged", names.folder));
-        for path in staged.into_iter().map(|file| file.path) {
-            if path.starts_with(begin) && path.rsplit('-').next() == Some(end) {
-                // They only take room.
-                let _ = self.performer.perform(&IoRequest::Remove { path });
-            }
-        }
+        let Self { performer, files: readers, .. } = self;
+        let perform = &mut |request: &IoRequest| performer.perform(request);
+        let reader = &mut *readers[index_of(&names.folder)];
+        let paths: Vec<&str> = files.iter().map(|(path, _)| path.as_str()).collect();
+        let mut publisher = Publisher { names, batch: batch.id, perform, files: reader };
+        publisher.publish(&paths, random(), &|number| pack(&files[number]).map(|(_, it)| it))
     }
 }
 

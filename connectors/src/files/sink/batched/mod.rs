@@ -2,10 +2,12 @@
 //!
 //! None of them can be continued after a crash. So their records wait in the checkpoint store as a
 //! batch of [the kit](crate::kit), which spans many epochs. Its delivery makes one file for each
-//! folder. The name of a file has the id of the batch, so a file that exists is done.
+//! folder. The name of a file has the id of the batch, so an object that exists is done. A file
+//! that can be renamed is done if its batch has a receipt: see [`publisher`].
 
 mod driver;
 mod layout;
+mod publisher;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -45,9 +47,11 @@ pub(super) fn place(names: &Names) -> String {
 /// What the saved state of such a sink says about its files, and whether records choose their
 /// folders. `None` for the state of another sink.
 pub(super) fn state_of(bytes: &[u8]) -> Option<(SinkState, bool)> {
-    let BatchSinkState { epoch, layout, .. } = BatchSinkState::decode(bytes).ok()?;
+    let BatchSinkState { epoch, layout, output_id: mount, .. } =
+        BatchSinkState::decode(bytes).ok()?;
     let Layout { names, is_divided, .. } = Layout::decode(&layout).ok()?;
-    Some((SinkState { epoch, names, generation: 0, closed: Vec::new(), open: None }, is_divided))
+    let state = SinkState { epoch, names, generation: 0, closed: Vec::new(), open: None, mount };
+    Some((state, is_divided))
 }
 
 /// The output of one task.

@@ -138,6 +138,30 @@ impl<C: SinkConnector<Sink: Sink<In = u64>>> Engine<C> {
         }
     }
 
+    /// Flips a bit of each committed file that is still staged, on a copy of the disk. No task may
+    /// start with one of them.
+    fn refuses_damage(&mut self) -> Result<(), TestCaseError> {
+        for saved in self.log.iter().filter(|_| !self.hdfs) {
+            let staged = written([&*saved.bytes], &mut self.disk).unwrap().staged;
+            let is_named =
+                |it: &&String| memchr::memmem::find(&saved.bytes, it.as_bytes()).is_some();
+            for path in staged.iter().filter(is_named) {
+                let (mut disk, mut io) = (self.disk.clone(), IoQueue::default());
+                let mut content = disk.content(path).unwrap().to_vec();
+                content[0] ^= 1 << self.random.below(8);
+                disk.put(path, content);
+                let task = SinkTask { index: saved.index, parallelism: 8, ..alone().0 };
+                let (mut sink, saved) = (self.connector.sink(&task), std::slice::from_ref(saved));
+                let mut cx = SinkContext { now: Time::ZERO, wall: WallTime(0), io: &mut io };
+                let is_refused = sink.check(saved, Epoch(self.committed), &mut disk).is_err()
+                    || sink.open(saved, &mut cx).is_err()
+                    || io.take().iter().any(|(_, request)| disk.perform(request).is_err());
+                prop_assert!(is_refused, "{}", path);
+            }
+        }
+        Ok(())
+    }
+
     fn start(&mut self, parallelism: u32, crashes: u64) -> Result<(), Crash> {
         self.starts += 1;
         // On a local disk, no zombie writes at the same time as its successor.
@@ -261,6 +285,7 @@ fn is_exact<C: SinkConnector<Sink: Sink<In = u64>>>(
         if engine.random.below(2) == 0 {
             engine.take_output();
         }
+        engine.refuses_damage()?;
         let seen = visible(&engine.disk);
         prop_assert!(seen.windows(2).all(|pair| pair[0] < pair[1]), "{:?}", seen);
         prop_assert!(seen.iter().all(|number| *number < engine.next), "{:?}", seen);

@@ -3,3 +3,4 @@
 mod crashes;
 mod folders;
 mod owner;
+mod start_check;

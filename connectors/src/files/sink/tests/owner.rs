@@ -226,6 +226,11 @@ impl Files for Slow {
         if self.1 > 0 { Ok(None) } else { self.0.list_soon(pattern) }
     }
 
+    fn beside(&mut self, path: &str) -> Result<Vec<FileInfo>, IoError> {
+        assert!(path.ends_with("/.staged/"), "only that folder stays small");
+        self.0.beside(path)
+    }
+
     fn stat(&mut self, path: &str) -> Result<FileInfo, IoError> {
         self.0.stat(path)
     }
