@@ -9,10 +9,9 @@
 //! * [`time`]: event time, the time of calendars, and durations
 //! * [`scheduler`]: the trait of strategies by which a cluster chooses nodes
 //!
-//! The other modules are the engine, and this documentation hides them. They make every decision of
-//! Gear, as pure state machines: nothing in this crate can read a clock, open a socket, start a
-//! thread or draw random numbers. The drivers in `node` and the simulators in `sim` run the same
-//! machines.
+//! The other modules are the engine, and this documentation hides them. They are pure state
+//! machines: nothing in this crate can read a clock, open a socket, start a thread or draw random
+//! numbers. The drivers in `node` and the simulators in `sim` run the same machines.
 #![no_std]
 #![deny(unsafe_code)]
 

@@ -242,6 +242,12 @@ pub const EPOCH_INTERVAL_DEFAULT: Duration = Duration::from_secs(1);
 pub const LAST_EPOCH_WAIT: Duration = Duration::from_secs(5);
 /// Committed epochs whose objects are kept: the last, and one more to fall back to.
 pub const EPOCHS_RETAINED: usize = 2;
+/// Fences and *Closed* records below the floor that stay in the commit log: those of at least eight
+/// app masters. App masters of the releases rely on the fence of their successor.
+pub(crate) const FENCES_RETAINED: usize = 16;
+/// A fence outlives this time, because eight app masters cannot start, one after the other, and
+/// commit within it. An app master that has not written for longer looks whether it still leads.
+pub(crate) const FENCE_LIFE_MIN: Duration = Duration::from_secs(2);
 /// Numbers of epochs that an app skips when it falls back behind a damaged record. Sinks name their
 /// output by epochs, so the number of the lost one must not come again. It is unknown, but only
 /// cancelled epochs lie between it and the one before.

@@ -264,6 +264,7 @@ impl<F: Faults> AppMaster<F> {
         if self.outcome.is_some() {
             return;
         }
+        self.log.set_now(now);
         match input {
             Input::Start => {
                 assert!(!self.started, "an app master is started once");
@@ -493,6 +494,7 @@ impl<F: Faults> AppMaster<F> {
         let only_sinks = record.as_ref().is_some_and(|record| record.finished);
         let config = epochs::coordinator_config(&self.plan, record.as_deref());
         let mut retention = Retention::new(history, found.epoch);
+        retention.set_fences(self.log.take_fences());
         if self.fleet.is_none() {
             retention.start(self.log.term(), true, out);
         }
@@ -598,7 +600,9 @@ impl<F: Faults> AppMaster<F> {
         notice(Level::Error, failure.to_string(), out);
         // The tasks on its executors belong to another app master, or to the next one.
         let why = match &failure {
-            Failure::Log(LogError::Superseded { .. }) => Some("another app master leads the app"),
+            Failure::Log(LogError::Superseded { .. } | LogError::FenceGone { .. }) => {
+                Some("another app master leads the app")
+            }
             Failure::Log(LogError::Store { .. }) if self.run.is_none() => {
                 Some("the app master could not read the checkpoint store")
             }

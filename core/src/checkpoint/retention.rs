@@ -1,7 +1,7 @@
 //! What the checkpoint store keeps: the last committed epochs, and all objects that they name.
 //!
-//! Fences are never deleted, and neither are quarantined records of committed epochs that are still
-//! in the quarantine.
+//! It also keeps the last fences, and the records of committed epochs that are still in the
+//! quarantine.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
@@ -17,7 +17,7 @@ use crate::collect::CollectMap;
 use crate::effect::Effect;
 pub use crate::flow::state::lsm::{is_sst_file, is_sst_file as is_part};
 use crate::id::{AppTerm, Attempt, Epoch, LogNumber, Token};
-use crate::limits::EPOCHS_RETAINED;
+use crate::limits::{EPOCHS_RETAINED, FENCES_RETAINED};
 use crate::message::TaskSnapshot;
 use crate::request::{Level, Notice, StoreReply, StoreRequest};
 use crate::time::Time;
@@ -54,6 +54,12 @@ pub struct Retention {
     kept: BTreeMap<Epoch, RetainedRecord>,
     /// Records that can be deleted as soon as the floor is above their numbers.
     stale: Vec<LogNumber>,
+    /// The fences and *Closed* records of earlier app masters, in their order, and how many of them
+    /// may go. Each is deleted only when the one before is gone: an app master that still finds its
+    /// own fence relies on that of its successor.
+    fences: VecDeque<LogNumber>,
+    fences_due: usize,
+    is_deleting_fence: bool,
     /// Objects that are not needed if this app master still leads. If it was fenced, it may not
     /// know all that its successor knows: the successor may let tasks continue that this one takes
     /// for lost. So these objects are deleted only after another epoch has committed, in which
@@ -101,6 +107,7 @@ enum Purpose {
     /// List the quarantine. This epoch had committed before, so the list has all of its objects.
     ListQuarantine(Epoch),
     Delete,
+    DeleteFence,
 }
 
 impl Retention {
@@ -122,6 +129,9 @@ impl Retention {
             requests: Requests::new(1),
             kept: kept.collect_map(),
             stale: history.stale.iter().copied().chain(later).collect(),
+            fences: VecDeque::new(),
+            fences_due: 0,
+            is_deleting_fence: false,
             suspects: BTreeSet::new(),
             doomed: VecDeque::new(),
             aside,
@@ -140,6 +150,11 @@ impl Retention {
         self.least = least;
         self.alone = alone;
         self.list(out);
+    }
+
+    /// Earlier app masters have left these fences and *Closed* records, which are in their order.
+    pub(crate) fn set_fences(&mut self, fences: Vec<LogNumber>) {
+        self.fences = fences.into();
     }
 
     /// A task runs, and has continued from the epoch `restored`. Objects that earlier attempts
@@ -261,6 +276,8 @@ impl Retention {
         self.doomed.extend(doomed);
         let freed = self.stale.extract_if(.., |number| *number < record.floor);
         self.doomed.extend(freed.map(object_name));
+        let below = self.fences.partition_point(|number| *number < record.floor);
+        self.fences_due = below.saturating_sub(FENCES_RETAINED);
         self.aside = record.aside.clone();
         let left = self.aside.taken_out(record.epoch).map(|object| (object, record.epoch));
         self.left.extend(left);
@@ -298,6 +315,11 @@ impl Retention {
                 self.left.extend(left);
             }
             (Purpose::Delete, StoreReply::Done) => {}
+            (Purpose::DeleteFence, StoreReply::Done) => {
+                self.fences.pop_front();
+                (self.fences_due, self.is_deleting_fence) =
+                    (self.fences_due.saturating_sub(1), false);
+            }
             (_, reply) => self.warn_of_leftovers(&reply, out),
         }
         self.delete_on(out);
@@ -368,6 +390,11 @@ impl Retention {
     }
 
     fn delete_on(&mut self, out: &mut Vec<Effect>) {
+        // After a failure it stays set, so the next app master continues.
+        if self.fences_due > 0 && !core::mem::replace(&mut self.is_deleting_fence, true) {
+            let request = StoreRequest::Delete { name: object_name(self.fences[0]) };
+            self.requests.issue(Purpose::DeleteFence, request, Patience::Bounded, out);
+        }
         while self.requests.len() < DELETES_AT_ONCE {
             let Some(name) = self.doomed.pop_front() else { break };
             assert!(!self.kept.values().any(|kept| kept.objects.contains(&name)));

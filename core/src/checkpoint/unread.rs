@@ -1,9 +1,9 @@
 //! Which records of a commit log have to be read.
 //!
-//! Each app master leaves a fence in the log for ever. An app that has been moved every hour for a
-//! year has thousands of them, and to read one takes a cloud's store some tens of milliseconds. But
-//! only records from the highest floor on count. So a reader begins with the last records, which
-//! say where the floor is, and leaves out what is below it.
+//! The releases have left a fence in the log for each app master, and so does one that commits no
+//! epoch. There can be thousands, and to read one takes a cloud's store some tens of milliseconds.
+//! But only records from the highest floor on count. So a reader begins with the last records,
+//! which say where the floor is, and leaves out what is below it.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;

@@ -19,8 +19,8 @@ use crate::job::drivers::store::perform;
 const RETRIES_MAX: u32 = 10;
 /// Time between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
-/// Records that are read at the same time. Each start of a job adds one that is never deleted, and
-/// a cloud's store takes some tens of milliseconds for each.
+/// Records that are read at the same time. A release has left one for each start of a job, and a
+/// cloud's store takes some tens of milliseconds for each.
 const READS_AT_ONCE: usize = 16;
 
 /// All records of the log.

@@ -39,6 +39,17 @@ fn odd_texts_are_counted_as_a_plain_program_counts_them() {
 }
 
 #[test]
+fn a_finished_job_that_is_started_again_and_again_leaves_no_more_records() {
+    let room = room();
+    room.write("text", b"one word\n");
+    let after_starts = |starts| {
+        (0..starts).for_each(|_| _ = room.run(&["text", "--state", "state"]).ok());
+        room.files("state/log").len()
+    };
+    assert_eq!(after_starts(4), after_starts(8));
+}
+
+#[test]
 fn a_file_of_more_than_one_split_is_counted_once() {
     // Only the number of bytes matters here, and long words are counted faster.
     let text = words::text_of(33 << 20, 1, 60);

@@ -382,7 +382,20 @@ fn objects_that_no_record_names_go_when_a_successor_begins() {
 }
 
 #[test]
-fn the_store_stays_small_and_keeps_its_fences() {
+fn the_log_does_not_grow_with_the_starts_of_an_app() {
+    let mut world = after_epochs(1);
+    for incarnation in 2..60 {
+        let node = world.start(plan(incarnation, 2));
+        world.run_epochs(node, 4);
+        world.crash(node);
+    }
+    let logged = world.store.keys().filter(|name| name.starts_with("log/")).count();
+    let kept = crate::limits::FENCES_RETAINED;
+    assert!((kept..kept + 8).contains(&logged), "{logged} records");
+}
+
+#[test]
+fn the_store_stays_small_and_keeps_its_last_fences() {
     let mut world = after_epochs(50);
     let node = world.start(plan(2, 2));
     world.run_epochs(node, 50);

@@ -15,6 +15,7 @@ use super::requests::{Patience, Requests};
 use super::unread::Unread;
 use crate::effect::Effect;
 use crate::id::{AppTerm, LogNumber, Token};
+use crate::limits::FENCE_LIFE_MIN;
 use crate::request::{StoreReply, StoreRequest};
 use crate::time::Time;
 
@@ -40,6 +41,12 @@ pub struct Log {
     writing: Option<Writing>,
     /// The number of the next record.
     next: LogNumber,
+    /// The records before our fence, from the moment the log opens until [`Self::take_fences`].
+    fences: Vec<LogNumber>,
+    /// The time of the last input. No later request was sent before it.
+    now: Time,
+    /// No successor had written its fence before this time.
+    led_at: Time,
 }
 
 /// Why the fence is written.
@@ -77,12 +84,16 @@ enum Purpose {
         /// The error of the store when it tried to create the record; none if the number was taken.
         failure: Option<String>,
     },
+    /// Reads whether our fence still exists. If so, the record with this number counts.
+    Confirm(LogNumber),
 }
 
 #[derive(Clone, Debug)]
 struct Writing {
     number: LogNumber,
     bytes: Vec<u8>,
+    /// The record was not created before this time.
+    since: Time,
 }
 
 /// An event for the app master.
@@ -115,6 +126,18 @@ pub enum LogError {
         ours: AppTerm,
         /// The term found.
         theirs: AppTerm,
+    },
+    /// Later app masters have deleted our fence, or another program has.
+    #[error(
+        "the record `{object}`, with which this app master has begun to lead, is gone: it stops \
+         and commits nothing more. Either others have taken the app over long ago, or a person \
+         or a lifecycle rule has deleted the record: then keep that away from the checkpoint \
+         store, and start again"
+    )]
+    #[non_exhaustive]
+    FenceGone {
+        /// The object.
+        object: String,
     },
     /// The folder holds the state of another job.
     #[error(
@@ -177,6 +200,9 @@ impl Log {
             fence: None,
             writing: None,
             next: LogNumber(1),
+            fences: Vec::new(),
+            now: Time::ZERO,
+            led_at: Time::ZERO,
         }
     }
 
@@ -225,6 +251,16 @@ impl Log {
         if self.phase == Phase::Failed { None } else { self.requests.next_timeout() }
     }
 
+    /// Tells the time before a call that has none. Otherwise the log confirms records more often.
+    pub(crate) fn set_now(&mut self, now: Time) {
+        self.now = now;
+    }
+
+    /// The fences and *Closed* records that earlier app masters have left, in their order.
+    pub(crate) fn take_fences(&mut self) -> Vec<LogNumber> {
+        core::mem::take(&mut self.fences)
+    }
+
     /// Starts: reads the log, writes the fence, and reads the log again.
     pub fn start(&mut self, out: &mut Vec<Effect>) {
         assert_eq!(self.phase, Phase::New, "a log is started once");
@@ -263,12 +299,14 @@ impl Log {
         if self.phase == Phase::Failed {
             return None;
         }
+        self.now = now;
         let (purpose, reply) = self.requests.take_answer(now, token, reply, out)?;
         let result = match purpose {
             Purpose::List => self.on_listed(reply, out),
             Purpose::Read(number) => self.on_read(number, reply, out),
             Purpose::Create => self.on_created(reply, out),
             Purpose::ReadBack { failure } => self.on_read_back(failure, reply, out),
+            Purpose::Confirm(number) => self.on_confirmed(number, reply),
         };
         result.unwrap_or_else(|error| {
             self.phase = Phase::Failed;
@@ -288,6 +326,7 @@ impl Log {
         let mut numbers: Vec<LogNumber> = names.iter().filter_map(|name| number_of(name)).collect();
         numbers.sort_unstable();
         self.listed = numbers.last().copied().max(self.listed);
+        self.fences.clone_from(&numbers);
         self.records.retain(|number, _| numbers.binary_search(number).is_ok());
         numbers.retain(|number| !self.records.contains_key(number));
         self.unread.on_listed(numbers);
@@ -447,7 +486,10 @@ impl Log {
         if history.term > self.term {
             return Err(self.superseded_error(history.term));
         }
-        self.records.clear();
+        // Retention knows the other records that were read.
+        let is_fence = |record: &Record| matches!(record, Record::Fence(_) | Record::Closed(_));
+        let records = core::mem::take(&mut self.records);
+        self.fences.retain(|it| *it < fence && records.get(it).into_iter().flatten().all(is_fence));
         self.phase = Phase::Open;
         Ok(Some(LogEvent::Opened(Box::new(history))))
     }
@@ -457,7 +499,7 @@ impl Log {
         let number = self.next;
         let request =
             StoreRequest::Create { name: object_name(number), bytes: bytes.clone().into() };
-        self.writing = Some(Writing { number, bytes });
+        self.writing = Some(Writing { number, bytes, since: self.now });
         self.requests.issue(Purpose::Create, request, self.patience(), out);
     }
 
@@ -546,6 +588,7 @@ impl Log {
         let number = writing.number;
         assert_eq!(number, self.next);
         self.next = number.next();
+        let led_at = core::mem::replace(&mut self.led_at, writing.since);
         match self.phase {
             Phase::Fencing => {
                 self.fence = Some(number);
@@ -555,11 +598,34 @@ impl Log {
                 Ok(None)
             }
             Phase::Appending => {
-                assert!(self.fence < Some(number), "our fence comes before every record");
+                let fence = self.fence.filter(|fence| *fence < number);
+                let fence = fence.expect("our fence comes before every record");
+                if self.now.since(led_at) < FENCE_LIFE_MIN {
+                    self.phase = Phase::Open;
+                    return Ok(Some(LogEvent::Appended { number }));
+                }
+                // The number may have been free only because a successor's fence was deleted. Ours
+                // would have been deleted before it.
+                let request = StoreRequest::Get { name: object_name(fence) };
+                self.requests.issue(Purpose::Confirm(number), request, Patience::Endless, out);
+                Ok(None)
+            }
+            phase => unreachable!("nothing is written in phase {phase:?}"),
+        }
+    }
+
+    fn on_confirmed(&mut self, number: LogNumber, reply: StoreReply) -> Step {
+        let object = object_name(self.fence.expect("the log is open"));
+        match reply {
+            // A damaged fence still holds its number.
+            StoreReply::Bytes(bytes)
+                if Record::decode(&bytes).iter().all(|it| *it == self.our_fence()) =>
+            {
                 self.phase = Phase::Open;
                 Ok(Some(LogEvent::Appended { number }))
             }
-            phase => unreachable!("nothing is written in phase {phase:?}"),
+            StoreReply::Bytes(_) | StoreReply::Missing => Err(LogError::FenceGone { object }),
+            reply => Err(store_error(&object, &reply)),
         }
     }
 

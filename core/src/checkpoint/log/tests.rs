@@ -168,3 +168,28 @@ fn an_empty_log_is_discarded_without_a_fence() {
     assert!(matches!(opened, Some(LogEvent::Opened(_))), "{opened:?}");
     assert_eq!((log.fence(), out), (None, Vec::new()));
 }
+
+#[test]
+fn a_record_behind_a_long_silence_counts_only_if_our_fence_is_still_there() {
+    let own = appending(&mut Vec::new()).our_fence().encode();
+    for (found, counts) in [
+        (StoreReply::Bytes(own), true),
+        (StoreReply::Bytes(b"damaged".into()), true),
+        (StoreReply::Missing, false),
+        // A late request has taken the freed number.
+        (fence(5), false),
+    ] {
+        let mut out = Vec::new();
+        let mut log = appending(&mut out);
+        let (late, (token, _)) = (Time::ZERO + FENCE_LIFE_MIN, request(&mut out));
+        assert_eq!(log.handle_stored(late, token, StoreReply::Done, &mut out), None);
+        let (token, asked) = request(&mut out);
+        let object = object_name(LogNumber(1));
+        assert_eq!(asked, StoreRequest::Get { name: object.clone() });
+        let expected = match counts {
+            true => LogEvent::Appended { number: LogNumber(2) },
+            false => LogEvent::Failed(LogError::FenceGone { object }),
+        };
+        assert_eq!(log.handle_stored(late, token, found, &mut out), Some(expected));
+    }
+}

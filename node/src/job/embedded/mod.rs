@@ -277,7 +277,8 @@ pub(crate) fn run_with(
     // If its address is in use, the output of the earlier runs must still be there.
     let start = |at| Dashboard::start(job, objects, at, options.threads());
     let dashboard = options.dashboard.map(start).transpose()?;
-    if !options.take_over && options.checkpoints.is_none() {
+    let is_alone = !options.take_over && options.checkpoints.is_none();
+    if is_alone {
         sweep(&folder);
     }
     check_guarantee(job, options)?;
@@ -295,6 +296,9 @@ pub(crate) fn run_with(
         start_over(&identity, fresh::ASKED)?;
     }
     let mut earlier = Earlier::read(objects.as_ref())?;
+    if is_alone {
+        earlier.delete_idle_fences(objects.as_ref());
+    }
     let identity = match earlier.runs.identity.take() {
         Some(found) => {
             let store = options.checkpoints.as_ref();
@@ -325,7 +329,7 @@ pub(crate) fn run_with(
     }
     let mut report = ended?;
     report.state = folder;
-    if !matches!(report.outcome, Outcome::Failed { .. }) {
+    if !matches!(report.outcome, Outcome::Failed(_) | Outcome::Stopped { epoch: None }) {
         job.sinks.iter().for_each(|sink| sink.connector.clean_up());
     }
     if matches!(report.outcome, Outcome::Finished { .. }) {

@@ -615,8 +615,10 @@ impl<'c, F: Faults> World<'c, F> {
         if !zombie {
             self.crashes_at.ended();
         }
-        let superseded =
-            matches!(&outcome, Outcome::Failed(Failure::Log(LogError::Superseded { .. })));
+        let superseded = matches!(
+            &outcome,
+            Outcome::Failed(Failure::Log(LogError::Superseded { .. } | LogError::FenceGone { .. }))
+        );
         if superseded {
             self.seen("superseded");
         }

@@ -96,6 +96,7 @@ pub(crate) async fn delete(
     // Without its commit log, the state cannot be used any more, even if the rest has to stay.
     objects.sort_by_key(|object| !is_in(object, LOG));
     savepoints::remove(&*store, objects).await.map_err(failed)?;
+    api.backend().checkpoints().remove_empty_folders(&format!("apps/{state}")).await;
     Ok(Json(Done { done: format!("the state in `{state}` was deleted") }))
 }
 
@@ -226,7 +227,7 @@ mod tests {
         let left = File::create(folder.join("words")).expect("it is ours");
         left.set_modified(SystemTime::now() - 2 * SILENCE_MIN).expect("it is ours");
         assert_eq!(ask().await, Ok(()));
-        assert!(!folder.join("words").exists());
+        assert!(!double.folder.path().join("checkpoints/apps/app-9").exists());
         let problem = ask().await.expect_err("nothing is left");
         assert!(problem.detail.contains("there is no app `9`"), "{problem}");
     }

@@ -182,6 +182,7 @@ pub(crate) async fn delete(
     // Without its record, it is not a savepoint any more, even if the rest cannot be deleted.
     objects.sort_by_key(|object| object.location != record);
     remove(&*store, objects).await.map_err(failed)?;
+    api.backend().checkpoints().remove_empty_folders(&format!("apps/{state}/{place}")).await;
     Ok(Json(Done { done: format!("the savepoint `{name}` of `{state}` was deleted") }))
 }
 

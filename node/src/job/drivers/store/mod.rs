@@ -213,6 +213,13 @@ impl CheckpointStore {
         }
     }
 
+    /// Removes the folders that deleted objects have left at and below this path, in a store that
+    /// is a folder. Nothing may write there meanwhile.
+    pub(crate) async fn remove_empty_folders(&self, below: &str) {
+        let Some(folder) = self.folder().map(|folder| folder.join(below)) else { return };
+        let _ = tokio::task::spawn_blocking(move || remove_if_empty(&folder)).await;
+    }
+
     /// The id of the store. A copy of its content has the same one. A store without an id gets
     /// `new`, if that is given.
     ///
@@ -290,6 +297,7 @@ impl CheckpointStore {
                 }));
             }
         }
+        self.remove_empty_folders(&prefix).await;
         Ok(())
     }
 
@@ -318,6 +326,7 @@ impl CheckpointStore {
     pub async fn clear(&self, name: &str) {
         // If this fails, an empty object remains, which does no harm.
         let _ = perform(&*self.objects, StoreRequest::Delete { name: left(name) }).await;
+        self.remove_empty_folders(&format!("probes/{name}")).await;
     }
 }
 
@@ -347,6 +356,16 @@ pub(crate) fn sweep(folder: &Path, unused: Duration) -> std::io::Result<()> {
         }
     }
     swept
+}
+
+/// Removes a folder that has only other such folders. One that stays does no harm.
+fn remove_if_empty(folder: &Path) {
+    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            remove_if_empty(&entry.path());
+        }
+    }
+    let _ = std::fs::remove_dir(folder);
 }
 
 fn sweep_entry(entry: &DirEntry, unused: Duration) -> std::io::Result<()> {
