@@ -138,7 +138,7 @@ impl AnyFiles {
                 if self.lists.len() >= LISTS_MAX {
                     return Ok(None);
                 }
-                let list = answer_apart(key.clone(), self.registry.clone(), self.tell);
+                let list = answer_apart(key.0.clone(), key.1, self.registry.clone(), self.tell);
                 (list, self.patience(at))
             }
         };
@@ -222,7 +222,8 @@ impl Files for AnyFiles {
 
 /// Lists files in a thread of its own.
 fn answer_apart(
-    (request, are_portable): (ListRequest, bool),
+    request: ListRequest,
+    are_portable: bool,
     registry: Registry,
     tell: Tell,
 ) -> Receiver<Result<Vec<FileInfo>, IoError>> {

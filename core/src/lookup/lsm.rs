@@ -72,7 +72,8 @@ impl LsmLookup {
     /// What has to be read next for a group, or only for a hash in it. None once all is found.
     pub(super) fn request(
         &mut self,
-        (group, key_groups): (u32, u32),
+        group: u32,
+        key_groups: u32,
         hash: Option<u64>,
     ) -> Option<Ranges> {
         let (first, last) = hashes_of(group, key_groups);

@@ -264,7 +264,7 @@ impl<F: Faults> Lookup<F> {
             return Ok(Step::Ask(StoreRequest::Get { name: self.place(&next.name) }));
         }
         if let Some(lsm) = read.lsm.as_mut().filter(|_| !self.lacks_hash)
-            && let Some(mut ranges) = lsm.request((number, key_groups), self.hash)
+            && let Some(mut ranges) = lsm.request(number, key_groups, self.hash)
         {
             ranges.objects.iter_mut().for_each(|part| part.name = self.place(&part.name));
             return Ok(Step::Ask(StoreRequest::Get { name: ranges.name() }));

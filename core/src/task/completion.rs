@@ -128,7 +128,7 @@ impl<F: Faults> Task<F> {
                 self.restore_objects().map_err(TaskError::from)
             }
             _ if self.replays.on_reply(token, &reply, now) => Ok(()),
-            _ => self.stored_for_lsm((now, token, reply), fx).and_then(|other| {
+            _ => self.stored_for_lsm(now, token, reply, fx).and_then(|other| {
                 other.map_or(Ok(()), |reply| self.snapshots.on_reply(token, reply, now, fx))
             }),
         };

@@ -36,6 +36,14 @@ pub(super) struct Relation {
     is_compared: AtomicBool,
 }
 
+/// A row before and after a change.
+struct RowImages<'a> {
+    old: Option<Values<'a>>,
+    new: Option<Values<'a>>,
+    /// True if the server has not sent all of the old row.
+    is_partial: bool,
+}
+
 impl Relation {
     fn sent(&self) -> Vec<Sent> {
         self.columns.iter().map(|it| it.column.clone()).collect()
@@ -208,7 +216,8 @@ impl Decoder {
                 }
                 let commit = self.open.map(|((commit, _), _)| commit);
                 if !is_partial || self.counts_after.is_some() && commit > self.counts_after {
-                    self.row(server.changes, relation, (old, new, is_partial), message, events)?;
+                    let row = RowImages { old, new, is_partial };
+                    self.row(server.changes, relation, row, message, events)?;
                 }
             }
         }
@@ -337,10 +346,11 @@ impl Decoder {
         &mut self,
         changes: &Changes<Out>,
         relation: Option<Arc<Relation>>,
-        (old, new, is_partial): (Option<Values<'a>>, Option<Values<'a>>, bool),
+        row: RowImages<'a>,
         message: &'a [u8],
         events: &mut Vec<Event<'a>>,
     ) -> Result<()> {
+        let RowImages { old, new, is_partial } = row;
         let ((commit, count), at) = self.open.as_mut().ok_or_else(unexpected)?;
         *count += 2;
         let (commit, count, at) = (*commit, *count, *at);

@@ -61,7 +61,9 @@ impl Reading {
     /// Takes a reply. A store that does not answer is asked again without a limit.
     pub(super) fn on_reply(
         &mut self,
-        (now, token, reply): (Time, Token, StoreReply),
+        now: Time,
+        token: Token,
+        reply: StoreReply,
         next_token: impl FnOnce() -> Token,
         fx: &mut Vec<Effect>,
     ) {

@@ -225,29 +225,29 @@ impl<F: Faults> Task<F> {
     /// Takes a reply of the store, or gives it back if it is not for the LSM tree.
     pub(in crate::task) fn stored_for_lsm(
         &mut self,
-        reply: (Time, Token, StoreReply),
+        now: Time,
+        token: Token,
+        reply: StoreReply,
         fx: &mut Vec<Effect>,
     ) -> Result<Option<StoreReply>, TaskError> {
-        let (now, token, _) = reply;
         let (backend, cx) = self.backend_and_context();
         let reading =
             backend.as_mut().and_then(|it| it.readings_mut().find(|it| it.owns_token(token)));
         if let Some(reading) = reading {
-            if cx.has_bug(Fault::FailedReadIsAbsent) && matches!(reply.2, StoreReply::Failed { .. })
-            {
+            if cx.has_bug(Fault::FailedReadIsAbsent) && matches!(reply, StoreReply::Failed { .. }) {
                 reading.find_nothing();
             }
-            reading.on_reply(reply, || cx.snapshots.new_token(), fx);
+            reading.on_reply(now, token, reply, || cx.snapshots.new_token(), fx);
             if let Some(backend) = backend
                 && !backend.due_timers.is_empty()
             {
                 backend.turns.note_read();
             }
         } else if cx.uploads.owns_token(token) {
-            let name = cx.uploads.on_reply(reply, || cx.snapshots.new_token(), fx)?;
+            let name = cx.uploads.on_reply(now, token, reply, || cx.snapshots.new_token(), fx)?;
             backend.iter_mut().zip(name).for_each(|(backend, name)| backend.tree.on_stored(&name));
         } else {
-            return Ok(Some(reply.2));
+            return Ok(Some(reply));
         }
         self.send_for_lsm(now, fx);
         Ok(None)

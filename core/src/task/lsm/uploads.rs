@@ -116,7 +116,9 @@ impl Uploads {
     /// Takes a reply. Gives the name of the object if it is stored.
     pub(super) fn on_reply(
         &mut self,
-        (now, token, reply): (Time, Token, StoreReply),
+        now: Time,
+        token: Token,
+        reply: StoreReply,
         next_token: impl FnOnce() -> Token,
         fx: &mut Vec<Effect>,
     ) -> Result<Option<String>, TaskError> {

@@ -40,7 +40,7 @@ impl<Out: Owned> Server<'_, Out> {
         let (mut position, gap) = match after {
             Some(position) => {
                 let is_same =
-                    self.has_history(&mut replication, (&system, timeline, end), &position).await?;
+                    self.has_history(&mut replication, &system, timeline, end, &position).await?;
                 let label = self.changes.label.as_deref();
                 let gap = if is_same {
                     let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
@@ -102,7 +102,9 @@ impl<Out: Owned> Server<'_, Out> {
     async fn has_history(
         &mut self,
         replication: &mut Connection,
-        (system, timeline, end): (&str, u32, Lsn),
+        system: &str,
+        timeline: u32,
+        end: Lsn,
         position: &Position,
     ) -> Result<bool> {
         let mut is_same = system == position.origin.system;

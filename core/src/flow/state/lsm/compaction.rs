@@ -170,7 +170,7 @@ impl Compaction {
         let add = |file: Written| {
             let index = index.expect("invariant: its entries are still in the inputs");
             let taken = tree.taken_from(&self.inputs, file.info.hashes.1);
-            tree.add_at((self.output, index), name(), file, taken)
+            tree.add_at(self.output, index, name(), file, taken)
         };
         let stored = self.writer.finish(self.has_oldest, lengths).map(add);
         for run in tree.runs.iter_mut().filter(|run| self.inputs.contains(&run.id)) {

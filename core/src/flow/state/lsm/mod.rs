@@ -208,7 +208,7 @@ impl LsmTree {
     /// Adds an SST file of a flush to the newest sorted run. Gives what has to be stored.
     pub(crate) fn add(&mut self, id: RunId, name: String, file: Written) -> (ObjectRef, Blob) {
         // Its timer entries are new, also those that sort before the ones that were taken.
-        let added = self.add_at((id, self.runs.len()), name, file, [None; 2]);
+        let added = self.add_at(id, self.runs.len(), name, file, [None; 2]);
         self.drop_unreferenced_files();
         added
     }
@@ -218,7 +218,8 @@ impl LsmTree {
     /// [`Self::drop_unreferenced_files`] has to follow.
     fn add_at(
         &mut self,
-        (id, at): (RunId, usize),
+        id: RunId,
+        at: usize,
         name: String,
         written: Written,
         taken: Taken,
