@@ -14,7 +14,11 @@ struct House {
 /// All packages of the workspace.
 const HOUSES: &[House] = &[
     House { package: "gear-core", folder: "core", may_know: &["gear-derive"] },
-    House { package: "gear-core-tests", folder: "core/tests", may_know: &["gear-core"] },
+    House {
+        package: "gear-core-tests",
+        folder: "core/tests",
+        may_know: &["gear-core", "gear-derive"],
+    },
     House { package: "gear-derive", folder: "core/derive", may_know: &[] },
     House { package: "gear-new", folder: "node/new", may_know: &[] },
     House { package: "gear-net", folder: "net", may_know: &["gear-core"] },
