@@ -5,6 +5,10 @@
 //! committed, saves positions, retries, and warns. [`check_sink`] and [`check_source`] test a
 //! connector against its real server.
 //!
+//! Every connector *checks before it goes on*. At a start, and before it repeats a delivery, it
+//! makes sure that the outside is what it remembers. Then it goes on exactly, or returns
+//! [`Failure::stop`] with what has changed and what to do. [`check_changed_sink`] tests that.
+//!
 //! The functions run with a tokio runtime, so most client libraries work as they are.
 //!
 //! # Limits
@@ -25,7 +29,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-pub use check::{check_sink, check_source};
+pub use check::{check_changed_sink, check_sink, check_source};
 pub use failure::{Failure, Refused};
 pub use sink::batch::{Batch, Known};
 pub use sink::{Deliverer, KitSink, KitWriter, Writer, sink};

@@ -28,6 +28,8 @@ enum Bug {
     MarksLater,
     MarksFirst,
     OneMarkForAll,
+    LooksForFile,
+    IgnoresOtherId,
     ConfirmsEarly,
     ReadsPositionAgain,
     Away,
@@ -72,7 +74,12 @@ impl Writer for Server {
 
     async fn identify(&self, known: Known<'_>) -> Result<Option<String>, Failure> {
         self.books().expected.push(known.output_id.map(String::from));
-        Ok(self.books().id.clone())
+        let id = self.books().id.clone();
+        let is_other = known.output_id.zip(id.as_deref()).is_some_and(|(known, id)| known != id);
+        if is_other && self.1 != Bug::IgnoresOtherId {
+            return Err(Failure::stop("these are other books"));
+        }
+        Ok(id)
     }
 
     async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
@@ -86,6 +93,7 @@ impl Writer for Server {
         match self.1 {
             Bug::Away => return Err("no route".into()),
             Bug::IgnoresMark => append(&mut self.books()),
+            Bug::LooksForFile => _ = self.books().files.insert(batch.id(), batch.bytes().to_vec()),
             Bug::RandomName => {
                 let mut books = self.books();
                 let name = books.files.len().to_string();
@@ -172,6 +180,28 @@ fn the_check_of_a_sink_finds_each_planted_bug_and_says_what_has_shown_it() {
         let said = complaint(|| check_writer(bug));
         assert!(said.starts_with(&format!("after {after}")) && said.contains(what), "{said}");
     }
+}
+
+#[test]
+fn the_checks_find_a_writer_that_trusts_its_output_to_be_as_it_left_it() {
+    let server = |bug, id: Option<&str>| {
+        Server(Arc::new(Mutex::new(Books { id: id.map(Into::into), ..Books::default() })), bug)
+    };
+    let check = |it: Server| check_sink(|| it.clone(), |number| number, async || it.numbers());
+    check(server(Bug::None, Some("10")));
+    let said = complaint(|| check(server(Bug::IgnoresOtherId, Some("10"))));
+    assert!(said.contains("whose output was replaced"), "{said}");
+
+    let check = |it: Server, change: fn(&mut Books)| {
+        let remove_all = async || change(&mut it.books());
+        check_changed_sink(|| it.clone(), |number| number, async || it.numbers(), remove_all);
+    };
+    check(server(Bug::None, None), |books| books.files.clear());
+    check(server(Bug::None, Some("1")), |it| {
+        *it = Books { id: Some("2".into()), ..Books::default() }
+    });
+    let said = complaint(|| check(server(Bug::LooksForFile, None), |books| books.files.clear()));
+    assert!(said.contains("had been removed, 10 records are doubled"), "{said}");
 }
 
 #[test]

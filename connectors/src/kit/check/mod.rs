@@ -10,7 +10,7 @@ mod source;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub use sink::check_sink;
+pub use sink::{check_changed_sink, check_sink};
 pub use source::check_source;
 
 /// How long a step may take, with its retries.

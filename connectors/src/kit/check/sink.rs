@@ -1,5 +1,6 @@
 //! Tests that a [`Writer`] delivers each batch once.
 
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::thread;
@@ -31,6 +32,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// after a lost answer, after a kill and a pause at each `.await` of a delivery, with several tasks
 /// at once, and after a start from a savepoint.
 ///
+/// It also asks whether the writer *checks before it goes on*. If [`Writer::identify`] returns an
+/// id, a start that remembers another one has to stop or to warn. What else can happen to an output
+/// while the job is down only you know: test that with [`check_changed_sink`].
+///
 /// # Panics
 /// If a record is lost or doubled. The message says after what.
 #[track_caller]
@@ -40,31 +45,15 @@ pub fn check_sink<W: Writer<In: Owned>>(
     read_back: impl AsyncFn() -> Vec<u64>,
 ) {
     let new = || Arc::new(within(&new));
-    let clock = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64;
-    let mut tasks = (0..).map(|index| BatchId {
-        index,
-        start: mix(clock + u64::from(index)),
-        number: 0,
-        epoch: Epoch(0),
-    });
+    let mut tasks = (0..).map(first_batch);
     let mut task = || tasks.next().expect("numbers do not end");
     let (writer, mut first, written) = (new(), task(), std::cell::Cell::new(0));
     let output_id = retry(|| writer.identify(Known::default()));
     let seal = |task: &mut BatchId, count: u64| {
-        (task.number, task.epoch) = (task.number + 1, task.epoch.next());
-        let mut bytes = Vec::new();
-        for number in written.replace(written.get() + count)..written.get() {
-            let encoded = writer.encode(&record(number), &mut bytes);
-            encoded
-                .unwrap_or_else(|refused| panic!("record {number} is refused: {}", refused.reason));
-        }
-        Sealed { id: *task, layout: writer.layout(), bytes, output_id: output_id.clone() }
+        let numbers = written.replace(written.get() + count)..written.get();
+        Sealed::next(task, &*writer, numbers.map(|it| (it, record(it))), output_id.clone())
     };
-    let compare = |after: &str| {
-        let found = call(PATIENCE, async { Ok(read_back().await) });
-        let found = found.unwrap_or_else(|failure| panic!("reading back has failed: {failure}"));
-        assert_once(after, 0..written.get(), &found);
-    };
+    let compare = |after: &str| assert_once(after, 0..written.get(), &read(&read_back));
 
     let oldest = seal(&mut first, RECORDS);
     oldest.deliver(&*writer);
@@ -105,17 +94,87 @@ pub fn check_sink<W: Writer<In: Owned>>(
     oldest.deliver(&*writer);
     seal(&mut again, RECORDS).deliver(&*writer);
     compare("a start from a savepoint, which repeats an old batch and counts from 1 again");
+
+    if let Some(mut other) = output_id.clone() {
+        // The id keeps its form, such as that of a UUID.
+        let last = other.pop();
+        other.push(if last == Some('0') { '1' } else { '0' });
+        let (writer, known) = (new(), Known { is_restored: true, output_id: Some(&other) });
+        let is_noticed = unless_stopped(|| writer.identify(known)).is_none()
+            || !writer.take_warnings().is_empty();
+        assert!(is_noticed, "after a start whose output was replaced, the id `{other}` is ignored");
+    }
+}
+
+/// Tests what a writer does if its output has changed while the job was down. The server must have
+/// no records yet, and the first three arguments are those of [`check_sink`].
+///
+/// `remove_all` takes all records away as people do: it moves the files, or empties or drops the
+/// table. A new process then repeats the last batch. It has to return [`Failure::stop`], or to go
+/// on exactly: the readers have had that batch, and get only the next one.
+///
+/// # Panics
+/// If a record is lost or comes again.
+#[track_caller]
+pub fn check_changed_sink<W: Writer<In: Owned>>(
+    new: impl Fn() -> W,
+    record: impl Fn(u64) -> W::In,
+    read_back: impl AsyncFn() -> Vec<u64>,
+    remove_all: impl AsyncFn(),
+) {
+    let records = |numbers: Range<u64>| numbers.map(|number| (number, record(number)));
+    let (writer, mut task) = (within(&new), first_batch(0));
+    let output_id = retry(|| writer.identify(Known::default()));
+    let repeated = Sealed::next(&mut task, &writer, records(0..RECORDS), output_id.clone());
+    repeated.deliver(&writer);
+    assert_once("a delivery without a failure", 0..RECORDS, &read(&read_back));
+    read(&remove_all);
+
+    let (writer, later) = (within(&new), RECORDS..2 * RECORDS);
+    let known = Known { is_restored: true, output_id: output_id.as_deref() };
+    let Some(output_id) = unless_stopped(|| writer.identify(known)) else { return };
+    let next = Sealed::next(&mut first_batch(0), &writer, records(later.clone()), output_id);
+    for batch in [repeated.batch(), next.batch()] {
+        if unless_stopped(|| writer.deliver(&batch)).is_none() {
+            return;
+        }
+    }
+    assert_once("a start whose records had been removed", later, &read(&read_back));
+}
+
+/// What a task that has just started counts its batches from.
+fn first_batch(index: u32) -> BatchId {
+    let clock = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64;
+    BatchId { index, start: mix(clock + u64::from(index)), number: 0, epoch: Epoch(0) }
+}
+
+/// Calls a function of the test.
+fn read<T>(function: &impl AsyncFn() -> T) -> T {
+    let result = call(PATIENCE, async { Ok(function().await) });
+    result.unwrap_or_else(|failure| panic!("a function of the test has failed: {failure}"))
 }
 
 /// Makes a call until it succeeds, as the kit does.
 fn retry<T, F: Future<Output = Result<T, Failure>>>(attempt: impl Fn() -> F) -> T {
+    until_final(attempt).unwrap_or_else(|failure| panic!("a call has failed: {failure}"))
+}
+
+/// The same for a call that may stop the job.
+fn unless_stopped<T, F: Future<Output = Result<T, Failure>>>(attempt: impl Fn() -> F) -> Option<T> {
+    until_final(attempt).ok()
+}
+
+fn until_final<T, F: Future<Output = Result<T, Failure>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, Failure> {
     let began = Instant::now();
     loop {
-        let failure = match call(PATIENCE, async { attempt().await }) {
-            Ok(value) => return value,
-            Err(failure) => failure,
-        };
-        assert!(!failure.is_final() && began.elapsed() < PATIENCE, "a call has failed: {failure}");
+        match call(PATIENCE, async { attempt().await }) {
+            Err(failure) if !failure.is_final() => {
+                assert!(began.elapsed() < PATIENCE, "a call has failed: {failure}");
+            }
+            result => return result,
+        }
         thread::sleep(RETRY_PAUSE);
     }
 }
@@ -128,6 +187,22 @@ struct Sealed {
 }
 
 impl Sealed {
+    /// The next batch of a task, with these numbered records.
+    fn next<W: Writer<In: Owned>>(
+        task: &mut BatchId,
+        writer: &W,
+        records: impl Iterator<Item = (u64, W::In)>,
+        output_id: Option<String>,
+    ) -> Self {
+        (task.number, task.epoch) = (task.number + 1, task.epoch.next());
+        let mut bytes = Vec::new();
+        for (number, record) in records {
+            let encoded = writer.encode(&record, &mut bytes);
+            encoded.unwrap_or_else(|it| panic!("record {number} is refused: {}", it.reason));
+        }
+        Self { id: *task, layout: writer.layout(), bytes, output_id }
+    }
+
     fn batch(&self) -> Batch<'_> {
         let Self { id, layout, bytes, output_id } = self;
         Batch { id: *id, layout, bytes, output_id: output_id.as_deref(), memory: None }
