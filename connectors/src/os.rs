@@ -44,6 +44,10 @@ impl Files for OsFiles {
         self.files.times(path)
     }
 
+    fn sync_soon(&mut self, path: &str) {
+        self.files.sync_soon(path);
+    }
+
     fn set_portable_identities(&mut self, are_portable: bool) -> bool {
         self.files.set_portable_identities(are_portable)
     }

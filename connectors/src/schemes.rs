@@ -202,6 +202,10 @@ impl Files for AnyFiles {
         self.of(path).times(path)
     }
 
+    fn sync_soon(&mut self, path: &str) {
+        self.of(path).sync_soon(path);
+    }
+
     fn set_portable_identities(&mut self, are_portable: bool) -> bool {
         self.systems[0].set_portable_identities(are_portable);
         std::mem::replace(&mut self.are_portable, are_portable)

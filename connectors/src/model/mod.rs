@@ -127,6 +127,14 @@ impl ModelDisk {
         self.sync(path, id);
     }
 
+    /// Appends to a file as most loggers do, so that a crash can lose these bytes.
+    pub fn append_unsynced(&mut self, path: &str, bytes: &[u8]) {
+        if !self.names.contains_key(path) {
+            self.put(path, []);
+        }
+        self.files.entry(self.names[path]).or_default().now.extend_from_slice(bytes);
+    }
+
     /// Truncates a file and syncs it.
     pub fn truncate(&mut self, path: &str, len: usize) {
         if let Some(&id) = self.names.get(path)
@@ -559,6 +567,12 @@ impl Files for ModelDisk {
         }
         buffer[..len].copy_from_slice(&rest[..len]);
         Ok(len)
+    }
+
+    fn sync_soon(&mut self, path: &str) {
+        if let Ok(id) = self.id(path) {
+            self.sync(path, id);
+        }
     }
 
     fn earlier_identities(&mut self, file: &FileInfo) -> Vec<u64> {

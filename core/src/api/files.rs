@@ -66,6 +66,12 @@ pub trait Files {
         None
     }
 
+    /// Asks that a file which another program writes gets to the disk soon, without waiting for it.
+    /// A driver that wraps another one passes the call on.
+    fn sync_soon(&mut self, path: &str) {
+        let _ = path;
+    }
+
     /// Chooses other identities for the files of this machine: those in which Gear's file source
     /// can compare inodes without creation times. Returns the choice before, which the caller has
     /// to restore before it returns, because all sources of a thread share the driver. A driver

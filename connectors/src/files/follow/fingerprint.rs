@@ -3,16 +3,20 @@
 //! The last bytes alone are not enough. If lines have one width and end alike, each file of a log
 //! has the same bytes before each line.
 
+use std::borrow::Cow;
+
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 
 use super::listing::LogFile;
+use super::trail::{Kept, Trail};
 use crate::files::text::access::{bytes_at, is_at, look};
 use crate::files::text::cursor::Cursor;
 use crate::files::text::decoded::Coded;
 use crate::files::text::error::CodedError;
 use crate::files::text::kind::{Encoding, marked};
 use crate::files::text::records::Framing;
+use crate::fs::capabilities;
 
 /// How many bytes before the offset are compared.
 pub(crate) const TAIL_BYTES: usize = 64;
@@ -112,11 +116,14 @@ pub(crate) struct ReadBytes {
     /// True if the open file did not fit the fingerprint.
     is_changed: bool,
     search: Option<Box<Search>>,
+    pub(crate) trail: Trail,
+    /// True from a restored position until its file is found, which may have lost its end.
+    pub(crate) is_restored: bool,
 }
 
 impl ReadBytes {
-    pub(crate) const fn new(fingerprint: Fingerprint, last_bytes: Vec<u8>) -> Self {
-        Self { last_bytes, fingerprint, is_changed: false, search: None }
+    pub(crate) fn new(fingerprint: Fingerprint, last_bytes: Vec<u8>) -> Self {
+        Self { last_bytes, fingerprint, ..Self::default() }
     }
 
     pub(crate) fn last_bytes(&self) -> &[u8] {
@@ -144,13 +151,24 @@ impl ReadBytes {
     /// Adds a line that was skipped, of which only the first and the last bytes are known.
     pub(crate) fn note_skipped(&mut self, cursor: &Cursor, first: &[u8], last: &[u8]) {
         self.fingerprint = self.fingerprint_with(cursor, first);
-        self.note_read(cursor, last);
+        self.last_bytes = self.last_bytes_with(cursor, last);
+        self.fingerprint = self.fingerprint_with(cursor, last);
     }
 
     /// Adds what was read to the bytes before the offset.
     pub(crate) fn note_read(&mut self, cursor: &Cursor, read: &[u8]) {
         self.last_bytes = self.last_bytes_with(cursor, read);
         self.fingerprint = self.fingerprint_with(cursor, read);
+        extend(&mut self.trail, cursor, read);
+    }
+
+    /// The trail after more was read.
+    pub(crate) fn trail_with(&self, cursor: &Cursor, read: &[u8]) -> Cow<'_, Trail> {
+        let mut trail = Cow::Borrowed(&self.trail);
+        if !read.is_empty() {
+            extend(trail.to_mut(), cursor, read);
+        }
+        trail
     }
 
     /// The fingerprint after more was read. Decoded text adds nothing to it.
@@ -175,8 +193,31 @@ impl ReadBytes {
         cursor: &Cursor,
         files: &mut dyn Files,
     ) -> Result<bool, IoError> {
+        if cursor.is_coded {
+            return self.trail.ends_in(&cursor.at, files);
+        }
         let len = self.last_bytes.len();
         Ok(bytes_at(&cursor.at, cursor.offset - len as u64, len, files)? == self.last_bytes)
+    }
+
+    /// How much a file that is not compressed has of what was read.
+    pub(crate) fn kept_in(&self, path: &str, files: &mut dyn Files) -> Result<Kept, IoError> {
+        let kept = self.trail.kept_in(path, files)?;
+        let is_within = matches!(kept, Kept::UpTo(offset) if offset < self.fingerprint.end());
+        let is_same = is_within || self.fingerprint.is_of(path, files)?;
+        Ok(if is_same { kept } else { Kept::Nothing })
+    }
+
+    /// Takes what the file has before the offset of the cursor, which was moved.
+    pub(crate) fn renew(&mut self, cursor: &Cursor, files: &mut dyn Files) -> Result<(), IoError> {
+        if !cursor.is_coded {
+            let fingerprint = Fingerprint::read(&cursor.at, cursor.offset, files)?;
+            let len = cursor.offset.saturating_sub(fingerprint.mark.into()).min(TAIL_BYTES as u64);
+            self.last_bytes = bytes_at(&cursor.at, cursor.offset - len, len as usize, files)?;
+            self.fingerprint = fingerprint;
+        }
+        self.trail.cut(cursor.offset);
+        Ok(())
     }
 
     /// False if the open file has another beginning than the one that was read, so that the reader
@@ -276,6 +317,14 @@ impl ReadBytes {
         // If there are many files, the old one may have been closed before.
         let is_closed = old.iter().all(Vec::is_empty);
         Ok(is_copy && (is_closed || pieces(&log.file.path, cursor.offset, files)? == old))
+    }
+}
+
+/// Adds what was read at a cursor to a trail, if a file has these very bytes and can lose them.
+fn extend(trail: &mut Trail, cursor: &Cursor, read: &[u8]) {
+    let shift = cursor.coded.as_ref().map_or(Some(0), |coded| coded.decoder.shift());
+    if let Some(shift) = shift.filter(|_| capabilities(&cursor.at).keeps_identity) {
+        trail.add(cursor.offset, shift, read);
     }
 }
 

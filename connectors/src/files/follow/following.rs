@@ -17,9 +17,11 @@ use super::names::LogName;
 use super::patterns::Patterns;
 use super::plan::{Probe, Request, Situation, Step, Warning, plan};
 use super::tail::{Next, PendingListing, Scope, Tail, TailState};
+use super::trail::{Kept, WRITTEN_BACK_WITHIN};
 use super::unchanged::check;
 use crate::faults::{Fault, Faults};
 use crate::files::text::access::{is_at, is_written_after, look};
+use crate::files::text::cursor::Cursor;
 use crate::files::text::error::{ReadError, read_error};
 use crate::files::text::warnings::Warnings;
 use crate::fs::capabilities;
@@ -68,12 +70,47 @@ impl<F: Faults> Following<'_, F> {
             let had_file = tail.cursor.identity.is_some();
             let request = if had_file { Request::Find } else { Request::Begin };
             self.decide(request, here.as_ref(), cx).map_err(failed)?;
+            if self.tail.read.is_restored && self.tail.state.is_found() {
+                // If the check fails, the search is repeated before anything is read.
+                self.check_end(cx).inspect_err(|_| self.tail.state.lose())?;
+                self.tail.read.is_restored = false;
+            }
         } else if let Some(here) = here {
             check(&mut tail.cursor, &here, None, cx.files)?;
             tail.state = TailState::Reading;
         }
         self.tail.state.end_search();
         Ok(if self.tail.state.is_found() { Fill::Again } else { Fill::Nothing })
+    }
+
+    /// Goes back behind the last line that the file of a restored position has kept.
+    fn check_end(&mut self, cx: &mut SourceContext<'_>) -> Result<(), ReadError> {
+        let Tail { cursor, read, .. } = &*self.tail;
+        let offset = cursor.offset;
+        let failed = |error| read_error(error, offset);
+        if read.trail.is_empty() || read.is_as_read(cursor, cx.files).map_err(failed)? {
+            return Ok(());
+        }
+        let (to, notice) = match read.kept_in(&cursor.at, cx.files).map_err(failed)? {
+            Kept::Nothing => return Ok(()),
+            Kept::UpTo(kept) => (kept, lost_end(cursor, kept)),
+            Kept::Beginning if cursor.at == cursor.path => {
+                let path = &cursor.path;
+                return Err(ReadError::Final(format!(
+                    "{}. To skip the rest of it, rename it to {path}.1, let its program begin a \
+                     new log, and start the job again; or start over with --fresh",
+                    lost_more(cursor)
+                )));
+            }
+            Kept::Beginning => {
+                let len = cx.files.stat(&cursor.at).map_err(failed)?.len;
+                let notice = format!("{}. It skips the rest of this old file", lost_more(cursor));
+                (read.trail.offset_of_end(len), notice)
+            }
+        };
+        self.tail.move_to(to, cx.files).map_err(failed)?;
+        self.warnings.push(notice);
+        Ok(())
     }
 
     /// Handles the end of a followed file; the buffer is empty or has an unfinished line.
@@ -161,6 +198,7 @@ impl<F: Faults> Following<'_, F> {
         Ok(match probe {
             Probe::IsAsRead => read.is_as_read(cursor, files)?,
             Probe::HasReadBytes(file) => read.is_in(cursor, file, files)?,
+            Probe::HasLostEnd(path) => read.kept_in(path, files)? != Kept::Nothing,
             Probe::IsTruncatedAfter { log, copy } => is_younger(log, copy, files)?,
             Probe::IsWrittenAfter(path, other) => is_written_after(path, other, files),
             Probe::IsUntouched(path) => {
@@ -298,6 +336,11 @@ impl<F: Faults> Following<'_, F> {
         if !is_same {
             return self.find_again(cx);
         }
+        if tail.read.trail.reach_end() {
+            cx.files.sync_soon(&tail.cursor.at);
+        } else if tail.polling.quiet_for(cx.now) >= WRITTEN_BACK_WITHIN {
+            tail.read.trail.settle();
+        }
         let offset = tail.cursor.offset;
         if !buffer.is_empty()
             && let Some(next) = self.after_alone(cx).map_err(|error| read_error(error, offset))?
@@ -376,4 +419,19 @@ impl<F: Faults> Following<'_, F> {
         tail.continue_in(file);
         tail.read.renew_fingerprint(&tail.cursor, cx.files)
     }
+}
+
+fn lost_end(Cursor { at, offset, .. }: &Cursor, kept: u64) -> String {
+    format!(
+        "{at} has lost {} bytes at its end that the source had read, as after a power cut. Their \
+         lines have counted, and the source reads on at byte {kept}",
+        offset.saturating_sub(kept)
+    )
+}
+
+fn lost_more(Cursor { at, offset, .. }: &Cursor) -> String {
+    format!(
+        "{at} has lost many lines at its end, as after a power cut. The source had read it up to \
+         byte {offset}, and cannot tell which of its lines are new"
+    )
 }

@@ -19,4 +19,5 @@ mod polling;
 pub(super) mod tail;
 #[cfg(test)]
 pub(super) mod tests;
+pub(super) mod trail;
 pub(crate) mod unchanged;

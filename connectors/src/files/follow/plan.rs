@@ -45,6 +45,8 @@ pub(crate) enum Probe {
     IsAsRead,
     /// This file has the first and the last bytes that were read.
     HasReadBytes(LogFile),
+    /// This file has what was read, except for the last lines.
+    HasLostEnd(String),
     /// The log does not begin like its copy.
     IsTruncatedAfter {
         log: FileInfo,
@@ -230,6 +232,13 @@ impl Situation<'_> {
             return Ok(vec![Step::ContinueIn(same)]);
         }
         let is_here = self.own_here().is_some();
+        // The file has lost its end in a power cut, and may have been copied since.
+        let copy = self.log.rotated().get(next).filter(|it| !it.is_compressed).cloned();
+        for file in copy.into_iter().chain(self.own_here().cloned().map(LogFile::plain)) {
+            if tail.read.is_restored && self.probe(Probe::HasLostEnd(file.file.path.clone()))? {
+                return Ok(vec![Step::ContinueIn(file)]);
+            }
+        }
         let warning = if is_here { Warning::Truncated } else { Warning::Removed };
         let mut steps = Vec::from_iter((tail.cursor.offset > 0).then_some(Step::Warn(warning)));
         if tail.is_alone() && !is_here {

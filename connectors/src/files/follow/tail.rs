@@ -1,6 +1,7 @@
 //! A partition that follows a log: the file that it reads, and what it knows of the log's others.
 
 use gear_core::api::{FileInfo, Files};
+use gear_core::effect::IoError;
 use gear_core::time::WallTime;
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +10,7 @@ use super::history::History;
 use super::listing::{Log, LogFile};
 use super::names::LogName;
 use super::polling::Polling;
+use super::trail::Trail;
 use crate::files::partition::name;
 use crate::files::text::access::{bytes_at, is_at};
 use crate::files::text::cursor::Cursor;
@@ -249,10 +251,22 @@ impl Tail {
                 // The offset is now one in decoded text, also if it is saved before the next read.
                 (self.cursor.offset, self.cursor.is_coded) =
                     (self.read.offset_in_text(&self.cursor), true);
+                self.read.trail = Trail::default();
             }
         }
         self.read.end_search(is_other);
         self.read_in(log);
+    }
+
+    /// Reads on at another offset of the current file.
+    pub(crate) fn move_to(&mut self, offset: u64, files: &mut dyn Files) -> Result<(), IoError> {
+        let mut moved = Cursor::new("", &self.cursor.at, offset);
+        moved.is_coded = self.cursor.is_coded;
+        // An error must leave the position as it was.
+        self.read.renew(&moved, files)?;
+        self.cursor.forget_text();
+        (self.cursor.offset, self.end_len) = (offset, 0);
+        Ok(())
     }
 
     fn read_in(&mut self, log: LogFile) {

@@ -110,8 +110,8 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     ///   of the name, so the last lines before a rotation can be missing if a task follows more
     ///   than 64 files, or a process more than 512.
     /// - If the source has `.json()`, `.csv(..)` or an encoding other than UTF-8, rotate by
-    ///   renaming. The source notices that such a log was truncated only if it is shorter than what
-    ///   was read. It reads a longer copy that replaces the log from its beginning.
+    ///   renaming. It reads a longer copy that replaces such a log from its beginning. With another
+    ///   encoding, it notices a truncation only if the log is shorter than what was read.
     /// - If old files have their numbers before the extension, as in `app.1.log` or `app-1.log`
     ///   (Logback, Log4j 2, log4net, spdlog), rotate by renaming. A copy with such a name is read
     ///   again, so a log that is copied and truncated needs names such as `app.log.1`. If rotations
@@ -133,6 +133,18 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     ///   for an old file of a log that is rotated in the same second.
     /// - If files are restored from a backup, they have other identities. Then a rotated file
     ///   without its log is read again.
+    ///
+    /// # Power cuts
+    /// Few programs sync their logs, so a power cut can take lines that the job has counted. Each
+    /// checkpoint has checksums of the last 2,048 lines of a busy log, or of at least 16 if a task
+    /// follows many logs. A start compares them with the file, and reads on behind the last line
+    /// that is as it was, also if the program has written new lines since. While a log grows by
+    /// half as many lines, the source syncs it once in the background.
+    ///
+    /// - If a log has lost more than these lines, the job stops and says how to skip the rest.
+    /// - A log that has kept less than 64 bytes, or less than 1,024 and less than half, counts as
+    ///   truncated, and is read from its beginning. So does one that has lost all compared lines
+    ///   and kept less than 8 KiB, one that is not UTF-8, and one that was compressed since.
     ///
     /// # Which files are rotated ones
     /// These names can be old files of `app.log`, even if compressed. If a log has old files of

@@ -16,6 +16,7 @@ use crate::files::follow::fingerprint::{FINGERPRINT_BYTES, Fingerprint, ReadByte
 use crate::files::follow::history::{BEFORE_MAX, History};
 use crate::files::follow::names::MARKS;
 use crate::files::follow::tail::{Scope, Tail, WasRead};
+use crate::files::follow::trail::Trail;
 use crate::files::text::cursor::Cursor;
 
 /// The format of a position: version, flags, identity and offset, little endian.
@@ -28,6 +29,8 @@ const POSITION_VERSION_FOLLOWED: u8 = 7;
 /// The same with a fingerprint behind the offset: the length of the byte-order mark, the number of
 /// bytes, and their checksum.
 const POSITION_VERSION_FINGERPRINT: u8 = 8;
+/// The same with a trail behind the fingerprint: the checksums of the last lines.
+const POSITION_VERSION_TRAIL: u8 = 9;
 /// The flag of a position after the line that belongs to the previous partition.
 const BEGUN: u8 = 1;
 /// The flag of an offset in decoded text instead of in the file.
@@ -137,6 +140,12 @@ pub(crate) fn restore_tail(tail: &mut Tail, bytes: &[u8]) -> bool {
         5 | POSITION_VERSION_FINGERPRINT => {
             parse_fingerprint(rest).is_some_and(|(it, rest)| set_context(tail, &head, it, rest))
         }
+        POSITION_VERSION_TRAIL => parse_fingerprint(rest).is_some_and(|(fingerprint, rest)| {
+            let Some((trail, rest)) = Trail::parse(rest) else { return false };
+            let is_sound = set_context(tail, &head, fingerprint, rest);
+            (tail.read.trail, tail.read.is_restored) = (trail, true);
+            is_sound
+        }),
         _ => false,
     };
     if !is_known || flags >= FLAGS_MAX {
@@ -174,7 +183,9 @@ fn set_context(tail: &mut Tail, head: &Head, fingerprint: Fingerprint, bytes: &[
 /// The position after `read`, which follows the offset.
 pub(crate) fn tail_position(tail: &Tail, read: &[u8]) -> Vec<u8> {
     let fingerprint = tail.read.fingerprint_with(&tail.cursor, read);
+    let trail = tail.read.trail_with(&tail.cursor, read);
     let version = match fingerprint.end() {
+        _ if !trail.is_empty() => POSITION_VERSION_TRAIL,
         0 => POSITION_VERSION_FOLLOWED,
         _ => POSITION_VERSION_FINGERPRINT,
     };
@@ -185,10 +196,13 @@ pub(crate) fn tail_position(tail: &Tail, read: &[u8]) -> Vec<u8> {
         })
         | flag(tail.is_beside_log(), BESIDE_LOG);
     let mut position = Head::of(version, flags, &tail.cursor, read).bytes();
-    if version == POSITION_VERSION_FINGERPRINT {
+    if version >= POSITION_VERSION_FINGERPRINT {
         position.push(fingerprint.mark);
         position.extend_from_slice(&fingerprint.len.to_le_bytes());
         position.extend_from_slice(&fingerprint.checksum.to_le_bytes());
+    }
+    if version == POSITION_VERSION_TRAIL {
+        position = trail.write(position);
     }
     let last = if read.is_empty() {
         tail.read.last_bytes().to_vec()

@@ -312,7 +312,12 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
         }
         self.read = self.bytes_read();
         if !self.parts.is_empty() {
-            self.parts.current_mut().pass(self.lines.read());
+            let partitions = self.parts.len();
+            let part = self.parts.current_mut();
+            if let Some(tail) = part.tail_mut() {
+                tail.read.trail.share(partitions);
+            }
+            part.pass(self.lines.read());
         }
         let mut buffer = self.lines.take();
         let Self { parts, options, warnings, read, kind, .. } = self;

@@ -34,6 +34,8 @@ pub(crate) struct Decoder {
     encoding: Encoding,
     /// True once the first expanded bytes have been looked at.
     begun: bool,
+    /// The length of the byte-order mark that they had.
+    mark: u8,
     /// About how many bytes it expands at a time.
     pub(crate) piece_bytes: usize,
 }
@@ -70,6 +72,13 @@ impl Decoder {
             };
         }
         !matches!(self.expander, Expander::Unknown)
+    }
+
+    /// How many bytes the file has in front of the text, if it has the text as it is.
+    pub(crate) fn shift(&self) -> Option<u8> {
+        let is_verbatim =
+            matches!((&self.expander, self.encoding), (Expander::None, Encoding::Utf8));
+        is_verbatim.then_some(self.mark)
     }
 
     /// True if more bytes of the file are needed for the next piece of text.
@@ -116,7 +125,7 @@ impl Decoder {
                 return Err(CodedError::Refused(reason));
             }
             if let Some((encoding, mark)) = marked(&self.expanded) {
-                self.encoding = encoding;
+                (self.encoding, self.mark) = (encoding, mark as u8);
                 self.expanded.drain(..mark);
             }
         }

@@ -24,6 +24,7 @@ use crate::random::mix;
 
 mod claims;
 pub(crate) mod find;
+mod input_sync;
 pub(crate) mod mounts;
 pub(crate) mod once;
 mod publish;
@@ -232,6 +233,10 @@ impl Files for LocalFiles {
         let is_past = |time: WallTime| i128::from(time.0) <= now.as_micros() as i128;
         let is_sound = is_past(written) && is_past(changed);
         is_sound.then_some(FileTimes { written, changed, created })
+    }
+
+    fn sync_soon(&mut self, path: &str) {
+        input_sync::request(path);
     }
 
     fn set_portable_identities(&mut self, are_portable: bool) -> bool {

@@ -24,6 +24,7 @@ const WRITING_CALLS: &[&str] = &[
 const WRITERS: &[(&str, &str)] = &[
     ("connectors/src/fs/durable.rs", "the one way"),
     ("connectors/src/fs/local/claims.rs", "a lock, which ends with its process"),
+    ("connectors/src/fs/local/input_sync.rs", "syncs the logs of other programs"),
     ("connectors/src/fs/local/mod.rs", "output that grows, which a sink syncs at each barrier"),
     ("connectors/src/fs/local/publish.rs", "the renames of that output"),
     ("connectors/src/fs/local/write_back.rs", "syncs in the background"),
@@ -52,7 +53,11 @@ fn is_product(file: &Path) -> bool {
 fn first_write(text: &str) -> Option<usize> {
     let lines = text.split("mod tests {").next().unwrap_or_default().lines();
     let mut code = lines.map(|line| line.split("//").next().unwrap_or_default());
-    Some(code.position(|line| WRITING_CALLS.iter().any(|call| line.contains(call)))? + 1)
+    // `ExportFile::create` is not such a call.
+    let has = |line: &str, call| {
+        line.match_indices(call).any(|(at, _)| !line[..at].ends_with(char::is_alphanumeric))
+    };
+    Some(code.position(|line| WRITING_CALLS.iter().any(|call| has(line, call)))? + 1)
 }
 
 #[test]

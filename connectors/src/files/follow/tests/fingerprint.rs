@@ -223,9 +223,13 @@ fn positions_with_and_without_a_fingerprint_open() {
     let connector = source([LOG]).follow();
     let mut disk = ModelDisk::new(0);
     disk.put(LOG, "one\n");
-    assert_eq!(read_all(LOG, &mut disk)[0], position(8, &fingerprint, &mut disk));
+    // The trail has one mark, whose checksum is the half of that of the fingerprint.
+    let trail = [&fingerprint[..], &[0, 0, 1, 0, 0, 4], &fingerprint[3..5]].concat();
+    assert_eq!(read_all(LOG, &mut disk)[0], position(9, &trail, &mut disk));
     disk.append(LOG, b"two\n");
-    for (version, fingerprint) in [(4, &[][..]), (5, &fingerprint), (7, &[]), (8, &fingerprint)] {
+    for (version, fingerprint) in
+        [(4, &[][..]), (5, &fingerprint), (7, &[]), (8, &fingerprint), (9, &trail)]
+    {
         let old = position(version, fingerprint, &mut disk);
         assert_eq!(more(&mut start(&connector, &[old], &mut disk), &mut disk), lines("two"));
     }

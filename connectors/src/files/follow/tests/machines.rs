@@ -5,6 +5,7 @@ use gear_core::api::source::{Source, SourceConnector};
 use gear_core::message::Partition;
 
 use super::rotation::{LOG, lines, sorted, start};
+use crate::files::follow::trail::Trail;
 use crate::files::source;
 use crate::files::source::tests::reading::{cx, new, read, saved, text};
 use crate::model::ModelDisk;
@@ -21,6 +22,11 @@ fn as_second_release(partitions: &mut [Partition], disk: &mut ModelDisk) {
         }
     }
     for partition in partitions {
+        if let Some(position) = partition.position.as_mut().filter(|it| it[0] == 9) {
+            // No release has saved the trail, which follows the head and the fingerprint.
+            let rest = Trail::parse(&position[25..]).unwrap().1;
+            *position = [&[8], &position[1..25], rest].concat();
+        }
         let step = if partition.name.starts_with('*') { 2 } else { 3 };
         partition.position.iter_mut().for_each(|position| position[0] -= step);
     }

@@ -8,4 +8,5 @@ mod machines;
 mod moment;
 mod numbered;
 mod plan;
+mod power_cut;
 pub(crate) mod rotation;

@@ -1,0 +1,228 @@
+//! Finds out up to which line a log is still as it was read.
+//!
+//! Few programs sync their logs. So a power cut can take lines away that the job has counted, and
+//! the program then writes other lines in their place. The length of the file does not show where
+//! these begin. A checksum of each of the last lines does.
+
+use std::collections::VecDeque;
+
+use gear_core::api::Files;
+use gear_core::effect::IoError;
+use gear_core::time::Duration;
+
+use crate::files::CHUNK_BYTES;
+use crate::files::text::access::bytes_at;
+
+/// The most lines that the trail of one log has. Each adds about four bytes to every checkpoint.
+pub(crate) const LINES_MAX: usize = 2_048;
+/// The lines that the logs of one task share, and the fewest that each of them gets.
+const TASK_LINES: usize = 4 * LINES_MAX;
+const LINES_MIN: usize = 16;
+/// How many lines of a full buffer are marked. The reader is behind then, and has no time to lose.
+const BACKLOG_LINES: usize = 128;
+/// Linux writes a changed page to the disk within 35 seconds, unless it was told otherwise.
+pub(crate) const WRITTEN_BACK_WITHIN: Duration = Duration::from_secs(60);
+/// A mark stands for at most this many bytes at the end of its line.
+const MARK_BYTES: usize = 4_096;
+/// The witness lies behind this offset, where no header or banner reaches.
+const WITNESS_FROM: u64 = 8 * 1_024;
+/// A file that begins with fewer of the bytes that were read may only have the same header.
+const COMMON_BYTES_MIN: u64 = 64;
+/// Up to this many bytes, the same holds unless they are most of what was read.
+const BANNER_BYTES_MAX: u64 = 1_024;
+
+/// The checksum of a line that was read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Mark {
+    /// The offset behind the line.
+    end: u64,
+    len: u16,
+    checksum: u16,
+}
+
+impl Mark {
+    fn of(line: &[u8], end: u64) -> Self {
+        let last = &line[line.len().saturating_sub(MARK_BYTES)..];
+        Self { end, len: last.len() as u16, checksum: crc32c::crc32c(last) as u16 }
+    }
+
+    const fn start(self) -> u64 {
+        self.end - self.len as u64
+    }
+
+    /// Appends the mark as its distance from an earlier offset, which is short.
+    fn write(self, from: u64, bytes: Vec<u8>) -> Vec<u8> {
+        let fields = (self.start() - from, self.len, self.checksum.to_le_bytes());
+        postcard::to_extend(&fields, bytes).expect("it is a few numbers")
+    }
+
+    fn parse(from: u64, bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let ((gap, len, checksum), rest) =
+            postcard::take_from_bytes::<(u64, u16, _)>(bytes).ok()?;
+        let end = from.checked_add(gap)?.checked_add(len.into())?;
+        Some((Self { end, len, checksum: u16::from_le_bytes(checksum) }, rest))
+    }
+}
+
+/// How much a file has of what was read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kept {
+    /// The lines up to this offset. What follows has not been read.
+    UpTo(u64),
+    /// Its beginning, but none of the lines of the trail.
+    Beginning,
+    /// Nothing that tells it from another file.
+    Nothing,
+}
+
+/// The checksums of the last lines that were read of a file. Offsets are those of the cursor.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Trail {
+    /// In the order of the file. No record lies between two of them.
+    marks: VecDeque<Mark>,
+    /// An early line. It tells a log that has lost more than the trail from a truncated one.
+    witness: Option<Mark>,
+    /// How many bytes the file has in front of the offsets: the byte-order mark of decoded text.
+    shift: u8,
+    /// Among how many partitions [`TASK_LINES`] are shared.
+    shared_by: usize,
+    /// The lines since the last sync; `None` until the reader has caught up with the file.
+    unsynced: Option<usize>,
+}
+
+impl Trail {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.marks.is_empty()
+    }
+
+    pub(crate) const fn share(&mut self, partitions: usize) {
+        self.shared_by = partitions;
+    }
+
+    fn lines_max(&self) -> usize {
+        (TASK_LINES / self.shared_by.max(1)).clamp(LINES_MIN, LINES_MAX)
+    }
+
+    /// Adds the lines that were read at this offset, which is `shift` bytes further in the file.
+    pub(crate) fn add(&mut self, offset: u64, shift: u8, read: &[u8]) {
+        let Some((_, without_last_break)) = read.split_last() else { return };
+        self.shift = shift;
+        if self.witness.is_none() {
+            self.witness = witness_in(offset, read);
+        }
+        let is_full = read.len() + MARK_BYTES >= CHUNK_BYTES;
+        let most = self.lines_max().min(if is_full { BACKLOG_LINES } else { usize::MAX });
+        let breaks = memchr::memrchr_iter(b'\n', without_last_break).map(|at| at + 1);
+        let starts: Vec<usize> = breaks.chain([0]).take(most).collect();
+        if starts.last() != Some(&0) || self.marks.back().is_some_and(|last| last.end > offset) {
+            self.marks.clear();
+        }
+        let dropped = (self.marks.len() + starts.len()).saturating_sub(self.lines_max());
+        self.marks.drain(..dropped);
+        for (number, &start) in starts.iter().enumerate().rev() {
+            let end = number.checked_sub(1).map_or(read.len(), |later| starts[later]);
+            self.marks.push_back(Mark::of(&read[start..end], offset + end as u64));
+        }
+        if let Some(unsynced) = &mut self.unsynced {
+            *unsynced += if is_full { LINES_MAX } else { starts.len() };
+        }
+    }
+
+    /// Notes the end of the file. True if it has to be synced, before lines that a power cut can
+    /// take leave the trail.
+    pub(crate) fn reach_end(&mut self) -> bool {
+        let is_due = self.unsynced.is_some_and(|lines| lines >= self.lines_max() / 2);
+        if is_due || self.unsynced.is_none() {
+            self.unsynced = Some(0);
+        }
+        is_due
+    }
+
+    /// Keeps only the last line, because all are on the disk.
+    pub(crate) fn settle(&mut self) {
+        if self.marks.len() > 1 {
+            self.marks = self.marks.back().copied().into_iter().collect();
+            self.unsynced = Some(0);
+        }
+    }
+
+    /// Forgets the lines behind an offset.
+    pub(crate) fn cut(&mut self, offset: u64) {
+        self.marks.retain(|mark| mark.end <= offset);
+        self.witness.take_if(|witness| witness.end > offset);
+    }
+
+    /// The offset of the end of a file of this length.
+    pub(crate) fn offset_of_end(&self, len: u64) -> u64 {
+        len.saturating_sub(self.shift.into())
+    }
+
+    /// True if a file has the last line, or if none is known.
+    pub(crate) fn ends_in(&self, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
+        self.marks.back().map_or(Ok(true), |last| self.has(*last, path, files))
+    }
+
+    /// How much a file that is not compressed has of what was read.
+    pub(crate) fn kept_in(&self, path: &str, files: &mut dyn Files) -> Result<Kept, IoError> {
+        let mut common = None;
+        for mark in &self.marks {
+            if !self.has(*mark, path, files)? {
+                break;
+            }
+            common = Some(mark.end);
+        }
+        let witness = self.witness.filter(|it| common.is_none_or(|common| it.end <= common));
+        let is_witnessed = witness.map(|it| self.has(it, path, files)).transpose()?;
+        let read = self.marks.back().map_or(0, |last| last.end);
+        let least = (read / 2).clamp(COMMON_BYTES_MIN, BANNER_BYTES_MAX);
+        Ok(match (common, is_witnessed) {
+            (Some(common), None | Some(true)) if common >= least => Kept::UpTo(common),
+            (None, Some(true)) => Kept::Beginning,
+            _ => Kept::Nothing,
+        })
+    }
+
+    fn has(&self, mark: Mark, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
+        let at = mark.start().saturating_add(self.shift.into());
+        Ok(Mark::of(&bytes_at(path, at, mark.len.into(), files)?, mark.end) == mark)
+    }
+
+    /// Appends the trail to a position: the shift, whether there is a witness, the number of the
+    /// other marks, and all of them.
+    pub(crate) fn write(&self, mut bytes: Vec<u8>) -> Vec<u8> {
+        bytes.extend([self.shift, u8::from(self.witness.is_some())]);
+        bytes.extend((self.marks.len() as u16).to_le_bytes());
+        let bytes = self.witness.iter().fold(bytes, |bytes, witness| witness.write(0, bytes));
+        let next = |(from, bytes), mark: &Mark| (mark.end, mark.write(from, bytes));
+        self.marks.iter().fold((0, bytes), next).1
+    }
+
+    /// What [`Self::write`] has appended, and the bytes behind it. `None` if it is damaged.
+    pub(crate) fn parse(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (&[shift, has_witness, low, high], mut rest) = bytes.split_first_chunk()?;
+        let mut next = |from| {
+            let (mark, behind) = Mark::parse(from, rest)?;
+            rest = behind;
+            Some(mark)
+        };
+        let witness = if has_witness == 0 { None } else { Some(next(0)?) };
+        let mut marks = VecDeque::<Mark>::new();
+        for _ in 0..u16::from_le_bytes([low, high]) {
+            marks.push_back(next(marks.back().map_or(0, |last| last.end))?);
+        }
+        Some((Self { marks, witness, shift, ..Self::default() }, rest))
+    }
+}
+
+/// The first whole line of `read` that lies behind [`WITNESS_FROM`].
+fn witness_in(offset: u64, read: &[u8]) -> Option<Mark> {
+    let behind_break = |from| Some(from + memchr::memchr(b'\n', read.get(from..)?)? + 1);
+    let start = match WITNESS_FROM.checked_sub(offset) {
+        Some(ahead) if ahead > 0 => behind_break(ahead as usize)?,
+        _ => 0,
+    };
+    // An empty line is in many files at the same place.
+    let start = start + (read.len() - start - read[start..].trim_ascii_start().len());
+    let end = behind_break(start).unwrap_or(read.len());
+    (start < end).then(|| Mark::of(&read[start..end], offset + end as u64))
+}
