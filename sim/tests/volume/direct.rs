@@ -89,6 +89,7 @@ fn jobs_that_follow_logs_are_right() {
     for what in [
         "a log appeared",
         "a log has grown",
+        "a log has lost its end",
         "a log was rotated",
         "a log was begun again",
         "a log was truncated",

@@ -82,6 +82,10 @@ impl Files for Paced<'_> {
         self.disk().read_at(path, offset, buffer)
     }
 
+    fn sync_soon(&mut self, path: &str) {
+        self.disk.sync_soon(path);
+    }
+
     fn records_per_turn(&self) -> usize {
         self.reads.records
     }
@@ -268,7 +272,11 @@ impl World<'_> {
             }
             _ => services.disk.answer(process as u64, task, request),
         };
-        if result.is_ok() && matches!(request, IoRequest::Publish { .. }) {
+        if let (Ok(_), IoRequest::Publish { to, .. }) = (&result, request) {
+            let disk = self.services.get_mut(&home).map(|services| &mut services.disk);
+            if disk.is_some_and(|disk| self.work.take_output(disk, to)) {
+                self.seen("a reader took a file of the output");
+            }
             self.reached(process, CommitStep::OutputPublished);
         }
         self.push(

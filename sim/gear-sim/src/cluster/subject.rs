@@ -360,6 +360,12 @@ pub trait Work {
     /// The apps to submit.
     fn specs(&self) -> Vec<AppSpec>;
 
+    /// A file has become visible. True if a reader of the output has taken it away.
+    fn take_output(&self, disk: &mut ModelDisk, path: &str) -> bool {
+        let _ = (disk, path);
+        false
+    }
+
     /// What the user asks of the apps later, in this order.
     fn wishes(&self) -> Vec<LaterWish> {
         Vec::new()

@@ -553,6 +553,10 @@ impl Work for Swarm {
         self.config.plan.punctual
     }
 
+    fn take_output(&self, disk: &mut ModelDisk, path: &str) -> bool {
+        self.folders.is_some_and(|folders| folders.take(disk, path))
+    }
+
     fn passes_watermarks_on(&self) -> bool {
         !self.config.plan.asks()
     }

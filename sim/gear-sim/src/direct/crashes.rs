@@ -143,6 +143,7 @@ impl<F: Faults> World<'_, F> {
             }
         }
         let lost = self.disk.lose_power(&mut self.random);
+        self.lose_ends_of_logs();
         for (what, lost) in [
             ("unsynced bytes lost", lost.bytes),
             ("unsynced names lost", lost.names),

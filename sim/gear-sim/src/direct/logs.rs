@@ -21,6 +21,7 @@ const GOES_ON: Duration = Duration::from_millis(1_500);
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The programs do at most this much while the job does not run.
 const STEPS_MAX: u64 = 12;
+const END_LOST: &str = "a log has lost its end";
 
 impl<F: Faults> World<'_, F> {
     /// Starts the programs, if the job follows their logs.
@@ -66,6 +67,18 @@ impl<F: Faults> World<'_, F> {
             });
             self.set_down(false);
         }
+    }
+
+    /// The power goes, and logs lose lines that the job has counted.
+    pub(super) fn lose_ends_of_logs(&mut self) {
+        let Some(mut programs) = self.programs.take() else { return };
+        let arrived = self.arrived(None);
+        programs.now = self.now;
+        if programs.lose_power(&mut self.files, &arrived) {
+            self.trace.note(self.now, END_LOST, &[]);
+            self.count(END_LOST);
+        }
+        self.programs = Some(programs);
     }
 
     fn set_down(&mut self, is_down: bool) {

@@ -159,6 +159,8 @@ pub(crate) enum Part {
     LogWriters = 151,
     /// The habits of these programs that were added later.
     LaterLogWriters = 152,
+    /// What logs lose in a power cut.
+    LostLogEnds = 154,
 
     /// Whether the engine chooses by the seed.
     Chooses = 158,

@@ -19,6 +19,8 @@ use crate::random::Part;
 
 /// The folder of the input.
 const IN: &str = "in/";
+/// Where a reader moves the files that it has read.
+const TAKEN: &str = "taken/";
 /// The keys by which rows choose folders, and the names that these folders must have.
 const KEYS: [(&str, &str); 5] = [
     ("a", "a"),
@@ -39,6 +41,8 @@ pub struct Folders {
     place: u64,
     /// Rows choose folders below those of their sinks.
     is_divided: bool,
+    /// A reader takes each file away as soon as it is visible.
+    has_reader: bool,
     /// How sources read files. `None` if they do not read files.
     pub reads: Option<Reads>,
     read: fn(&Reads, &mut App<()>, usize, Watermarks) -> Plain,
@@ -69,8 +73,8 @@ impl Folders {
             pace: Pace::draw(&mut random),
             late: random.pick(&[0, 50, 300]),
         });
-        let is_divided = seed % 4 == 2;
-        Self { roll, place: 0, is_divided, reads, read: read::<F>, write: write::<F> }
+        let (is_divided, has_reader) = (seed % 4 == 2, seed % 5 == 3);
+        Self { roll, place: 0, is_divided, has_reader, reads, read: read::<F>, write: write::<F> }
     }
 
     /// The same with another place for the output.
@@ -93,6 +97,18 @@ impl Folders {
     /// Writes rows to the folder of this name.
     pub(super) fn write(&self, stream: Plain, name: &str) {
         (self.write)(self, stream, name);
+    }
+
+    /// Lets the reader, if there is one, take a file that has become visible. True if it has. A
+    /// file that comes twice stays, so that both count.
+    pub(crate) fn take(&self, disk: &mut ModelDisk, path: &str) -> bool {
+        let taken = format!("{TAKEN}{path}");
+        let takes =
+            self.has_reader && disk.content(path).is_some() && disk.content(&taken).is_none();
+        if takes {
+            disk.rename(path, &taken);
+        }
+        takes
     }
 
     /// Writes the input files to the disk.
@@ -178,11 +194,12 @@ fn key_of(row: &[u8]) -> (&'static str, &'static str) {
     KEYS[crc32c::crc32c(row) as usize % KEYS.len()]
 }
 
-/// The rows of all visible files at this place, by folder.
+/// The rows of all files that have become visible at this place, by folder.
 pub fn found(disk: &ModelDisk, place: u64, violations: &mut Vec<String>) -> Found {
     let (mut found, out) = (Found::new(), out(place));
     for path in disk.names() {
-        let parts = path.strip_prefix(&out).and_then(|path| path.split_once('/'));
+        let published = path.strip_prefix(TAKEN).unwrap_or(path);
+        let parts = published.strip_prefix(&out).and_then(|path| path.split_once('/'));
         let Some((folder, file)) = parts.filter(|(_, file)| !file.starts_with('.')) else {
             continue;
         };

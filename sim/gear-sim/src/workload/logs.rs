@@ -83,6 +83,12 @@ const FIRST_LOOKS: Duration = Duration::from_secs(2);
 /// The programs write everything within about this time, in nanoseconds. Long lines in small bursts
 /// would otherwise take longer than a run may last.
 const WRITING_MAX: u64 = 200_000_000_000;
+/// Lines are on the disk after this time, although no program syncs its log.
+const WRITTEN_BACK: Duration = Duration::from_secs(30);
+/// A power cut takes at most this many lines of a log.
+const LOST_LINES_MAX: u64 = 8;
+/// It leaves at least this many bytes, and half of the file: less could be a banner.
+const KEPT_MIN: usize = 64;
 /// At least this many rotated files stay.
 const ROTATED_MIN: usize = 1;
 
@@ -116,6 +122,9 @@ struct Program {
     is_rotating: bool,
     /// When it began to write the last file.
     since: Time,
+    /// When it wrote last, and how many bytes of the last file no power cut can take.
+    written_at: Time,
+    durable: usize,
 }
 
 /// The programs whose logs a job follows.
@@ -124,6 +133,8 @@ pub struct Programs {
     /// The present time.
     pub now: Time,
     random: Random,
+    /// Draws what a power cut takes.
+    losses: Random,
     /// The programs by source.
     programs: Vec<Vec<Program>>,
     /// The time between two steps, in nanoseconds, at most.
@@ -161,6 +172,8 @@ impl Programs {
                 removed: 0,
                 is_rotating: false,
                 since: Time::ZERO,
+                written_at: Time::ZERO,
+                durable: 0,
             }
         };
         let programs = sources.iter().enumerate().map(|(number, rows)| {
@@ -172,8 +185,8 @@ impl Programs {
         let pause_max = WRITING_MAX / (1 + bursts.sum::<u64>());
         let pause = pause_max.min(random.pick(&[100_000_000, 1_000_000_000]));
         let interferes = random.pick(&[0, 10, 100]);
-        let first_look = None;
-        Self { now: Time::ZERO, programs, pause, interferes, is_down: false, first_look, random }
+        let (now, losses) = (Time::ZERO, Part::LostLogEnds.random(seed));
+        Self { now, programs, pause, interferes, is_down: false, first_look: None, random, losses }
     }
 
     /// The job is stopped, or started again.
@@ -212,6 +225,21 @@ impl Programs {
             have_arrived(file.lines(), &count(own.iter().chain(others)), &read())
         };
         Some(program.step(self.now, is_down, is_looking, disk, &mut self.random, was_read))
+    }
+
+    /// The power goes, and logs lose their last lines. True if one has. Only logs whose lines have
+    /// all `arrived` do: the model could not say whether another line has to count.
+    pub(crate) fn lose_power(&mut self, disk: &mut ModelDisk, arrived: &Counts) -> bool {
+        let written = count(self.programs.iter().flatten().flat_map(|it| it.files.iter()));
+        let mut has_lost = false;
+        for program in self.programs.iter_mut().flatten() {
+            let is_read = |file: &Written| have_arrived(file.lines(), &written, arrived);
+            if program.files.last().is_some_and(is_read) {
+                let lines = self.losses.between(1, LOST_LINES_MAX);
+                has_lost |= program.lose_end(self.now, lines as usize, disk);
+            }
+        }
+        has_lost
     }
 
     /// Sometimes one of the programs does something, between two requests of a source.
@@ -323,6 +351,10 @@ impl Program {
                 len += rest.unwrap_or_default();
             }
             let file = self.files.last_mut().expect("one was begun above");
+            if now >= self.written_at + WRITTEN_BACK {
+                self.durable = disk.content(&file.path).map_or(0, <[u8]>::len);
+            }
+            self.written_at = now;
             disk.append(&file.path, &self.rest[..len]);
             file.text.extend(self.rest.drain(..len));
             return "a log has grown";
@@ -332,7 +364,7 @@ impl Program {
             if self.rotation == Rotation::CopyAndTruncate {
                 disk.truncate(&self.log, 0);
                 self.files.push(Written { path: self.log.clone(), text: Vec::new() });
-                self.since = now;
+                (self.since, self.durable) = (now, 0);
                 return "a log was truncated";
             }
             self.begin(now, disk);
@@ -364,8 +396,21 @@ impl Program {
         "a log was rotated"
     }
 
+    /// Takes up to this many whole lines from the end of the log. False if it can lose none.
+    fn lose_end(&mut self, now: Time, lines: usize, disk: &mut ModelDisk) -> bool {
+        let text = disk.content(&self.log).unwrap_or_default();
+        let Some((b'\n', before)) = text.split_last() else { return false };
+        let least = self.durable.max(KEPT_MIN).max(text.len() / 2);
+        let ends = (least..=before.len()).rev().filter(|end| before[end - 1] == b'\n');
+        let may_lose = !self.is_rotating && now < self.written_at + WRITTEN_BACK;
+        let Some(kept) = ends.take(lines).last().filter(|_| may_lose) else { return false };
+        disk.truncate(&self.log, kept);
+        self.durable = kept;
+        true
+    }
+
     fn begin(&mut self, now: Time, disk: &mut ModelDisk) {
-        self.since = now;
+        (self.since, self.durable) = (now, 0);
         disk.append(&self.log, b"");
         self.files.push(Written { path: self.log.clone(), text: Vec::new() });
     }
