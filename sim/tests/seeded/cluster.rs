@@ -133,7 +133,7 @@ fn in_scaled(bug: Bug, known: u64, rule: &str) {
 
 bugs! {
     Fault, in_scaled;
-    scale_unrecorded: ScaleUnrecorded, 0, "no user asked for this end";
+    scale_unrecorded: ScaleUnrecorded, 2, "no user asked for this end";
     forget_parallelism: ForgetParallelism, 10, "no user asked for this end";
     work_behind_last_barrier: WorkBehindLastBarrier, 2, OUTPUT;
     keep_any_task: KeepAnyTask, 10_202, "quarantine:";

@@ -33,7 +33,7 @@ bugs! {
     collect_before_produced: CollectBeforeProduced, 96, "liveness:";
     wait_for_uncommitted: WaitForUncommitted, 7, "liveness:";
     forget_part: ForgetPart, 28, "has produced up to";
-    end_unheard: EndUnheard, 478, OUTPUT;
+    end_unheard: EndUnheard, 1311, OUTPUT;
     latest_when_gone: LatestWhenGone, 52, "gone:";
     begin_anew_out_of_range: BeginAnewOutOfRange, 90, "order:";
     earliest_for_latest: EarliestForLatest, 407, "gone:";

@@ -15,14 +15,14 @@ bugs! {
     Fault, in_one_process;
     evict_timers_alone: EvictTimersAlone, 60, OUTPUT;
     evict_before_stored: EvictBeforeStored, 0, OUTPUT;
-    load_over_present: LoadOverPresent, 13, OUTPUT;
+    load_over_present: LoadOverPresent, 42, OUTPUT;
     load_lowers_stamp: LoadLowersStamp, 2, OUTPUT;
     keep_stale_place: KeepStalePlace, 13, OUTPUT;
     cut_only_at_barrier: CutOnlyAtBarrier, 0, "liveness:";
     pass_cold_wakes: PassColdWakes, 13, OUTPUT;
     record_before_expiry: RecordBeforeExpiry, 13, OUTPUT;
-    drop_tombstones_early: DropTombstonesEarly, 2, OUTPUT;
-    ignore_part_range: IgnorePartRange, 38, OUTPUT;
+    drop_tombstones_early: DropTombstonesEarly, 9, OUTPUT;
+    ignore_part_range: IgnorePartRange, 779, OUTPUT;
     list_part_later: ListPartLater, 38, "the job failed:";
     failed_read_is_absent: FailedReadIsAbsent, 0, OUTPUT;
     forget_interrupted_cut: ForgetInterruptedCut, 322, OUTPUT;
