@@ -529,7 +529,7 @@ serves() {
     s3) grep -qs 'Started ogsoejs.Server@' "$log" && listens "$S3" ;;
     registry) [[ $(page "$REGISTRY" /apis/ccompat/v6/subjects) == HTTP/1.?" 200"* ]] ;;
     catalog) [[ $(page "$CATALOG" /v1/config) == HTTP/1.?" 200"* ]] ;;
-    postgres) grep -qs 'ready to accept connections' "$dir/postgres/out" ;;
+    postgres) grep -qs 'ready to accept .*connections' "$dir/postgres/out" ;;
     # When it prints this, it has written the keytab.
     kdc) grep -qs 'Standalone MiniKdc Running' "$dir/kdc/out" && listens "$KDC" ;;
     namenode*)

@@ -279,6 +279,21 @@ fn with_consent_the_job_follows_a_restored_backup() {
 }
 
 #[test]
+fn the_job_waits_for_a_server_that_cannot_decode_in_recovery() {
+    let items = plain("recovering");
+    items.healed(&[]);
+    items.services.kill("postgres").unwrap();
+    std::fs::write(items.services.folder().join("postgres/data/standby.signal"), "").unwrap();
+    items.services.start_again("postgres").unwrap();
+    let mut job = items.with_history(&[]);
+    if items.sql("SELECT current_setting('server_version_num')::int < 160000") == "t" {
+        job.wait_for_err("it is a standby");
+    }
+    items.sql("SELECT pg_promote()");
+    items.follow(&mut job, &[(UPDATE, "")]);
+}
+
+#[test]
 fn changes_pass_while_an_open_transaction_delays_the_second_read() {
     let items = plain("delayed");
     let mut job = items.healed(&[]);

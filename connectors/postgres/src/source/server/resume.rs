@@ -17,6 +17,8 @@ use crate::source::publication::{Published, changed_publication};
 use crate::source::{Changes, slot};
 use crate::table::number;
 
+/// From this version on, a server in recovery can decode its log.
+const VERSION_WITH_STANDBY_DECODING: u32 = 160_000;
 /// From this version on, a standby can keep a copy of the slot.
 const VERSION_WITH_FAILOVER: u32 = 170_000;
 /// How often the source looks whether an epoch has saved that its slot is lost.
@@ -170,8 +172,9 @@ impl<Out: Owned> Server<'_, Out> {
     /// changes, and its copy of the slot cannot be read.
     async fn wait_for_standby(&mut self, is_behind: bool) -> Result<()> {
         let is_copy = if self.version >= VERSION_WITH_FAILOVER { "synced" } else { "false" };
+        let is_too_soon = is_behind || self.version < VERSION_WITH_STANDBY_DECODING;
         let sql = format!(
-            "SELECT 1 WHERE pg_is_in_recovery() AND ({is_behind} OR NOT EXISTS ( \
+            "SELECT 1 WHERE pg_is_in_recovery() AND ({is_too_soon} OR NOT EXISTS ( \
                SELECT FROM pg_replication_slots WHERE slot_name = {} AND NOT {is_copy}))",
             escape_literal(&self.changes.slot)
         );
