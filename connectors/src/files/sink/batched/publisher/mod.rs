@@ -42,6 +42,7 @@ struct Entry {
     batch: u64,
     attempt_or_epoch: u64,
     is_batch_receipt: bool,
+    is_file_receipt: bool,
 }
 
 /// The last number in a name has that of the batch in its low bits. The high ones count its files
@@ -74,7 +75,7 @@ impl Publisher<'_> {
             return Ok(());
         }
         // The rename also succeeds if the winner has removed the files of this attempt.
-        let winner = self.read_winner(&receipt)?;
+        let winner = self.winner(&entries, &receipt)?;
         for (number, path) in paths.iter().enumerate() {
             let staged = self.staged(winner, number);
             if winner != attempt {
@@ -112,8 +113,15 @@ impl Publisher<'_> {
         (self.perform)(&IoRequest::Publish { from, to: receipt.to_owned() })
     }
 
-    /// The attempt in a receipt. If that is damaged, no staged file fits it.
-    fn read_winner(&mut self, receipt: &str) -> Result<u64, IoError> {
+    /// The attempt that has published a file, or else the one in the receipt of the batch. If that
+    /// is damaged before a file is visible, no staged file fits it, and all are made again.
+    fn winner(&mut self, entries: &[Entry], receipt: &str) -> Result<u64, IoError> {
+        let BatchId { start, number, .. } = self.batch;
+        let is_published =
+            |it: &&Entry| it.is_file_receipt && (it.start, it.batch) == (start, number);
+        if let Some(published) = entries.iter().find(is_published) {
+            return Ok(published.attempt_or_epoch);
+        }
         self.files.stat(receipt)?;
         let digits = bytes_at(receipt, 0, 2 * size_of::<u64>(), self.files)?;
         Ok(u64::from_str_radix(&String::from_utf8_lossy(&digits), 16).unwrap_or(0))
@@ -195,8 +203,10 @@ impl Publisher<'_> {
             let name = self.names.parse_staged(&path).filter(|it| it.index == self.batch.index)?;
             let StagedName { generation: start, attempt: attempt_or_epoch, number, .. } = name;
             let (file, batch) = (number >> BATCH_BITS, number % (1 << BATCH_BITS));
-            let is_batch_receipt = file == 0 && receipts::subject_of(&path).is_some();
-            Some(Entry { path, start, batch, attempt_or_epoch, is_batch_receipt })
+            let is_receipt = receipts::subject_of(&path).is_some();
+            let (is_batch_receipt, is_file_receipt) =
+                (is_receipt && file == 0, is_receipt && file > 0);
+            Some(Entry { path, start, batch, attempt_or_epoch, is_batch_receipt, is_file_receipt })
         };
         Ok(found.into_iter().filter_map(|file| entry(file.path)).collect())
     }

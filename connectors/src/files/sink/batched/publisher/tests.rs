@@ -141,3 +141,24 @@ fn receipts_do_not_grow_with_batches_or_starts() {
         assert_eq!(folder.staged().len(), 1 + STARTS_KEPT);
     }
 }
+
+/// The model lists no receipts of files, so this needs a real folder.
+#[test]
+fn a_damaged_receipt_does_not_bring_back_a_file_that_its_reader_has_taken() {
+    for damaged in ["", "00000000000000ff"] {
+        let room = tempfile::tempdir().unwrap();
+        let folder = room.path().display().to_string();
+        let path = format!("{folder}/a");
+        let names = &Names { folder, prefix: "part".into(), suffix: "".into() };
+        let batch = BatchId { index: 0, start: 1, number: 1, epoch: Epoch(5) };
+        let mut performer = crate::fs::local::IoPerformer::default();
+        let perform = &mut |request: &IoRequest| performer.perform(request);
+        let files = &mut crate::os::OsFiles::default();
+        let mut publisher = Publisher { names, batch, perform, files };
+        publisher.publish(&[&path], 7, &|_| Ok(b"row".into())).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        std::fs::write(receipts::receipt(&publisher.name(5, 0)), damaged).unwrap();
+        publisher.publish(&[&path], 8, &|_| Ok(b"row".into())).unwrap();
+        assert!(!std::fs::exists(&path).unwrap(), "{damaged:?}");
+    }
+}
