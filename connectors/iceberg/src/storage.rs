@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use gear_connectors::internal::durable::{self, SHARED_FILE, SHARED_FOLDER};
+use gear_connectors::internal::durable::{self, SHARED_FOLDER};
 use gear_connectors::internal::objects;
 use gear_connectors::kit::Failure;
 use gear_core::effect::{IoError, IoErrorKind};
@@ -44,7 +44,7 @@ pub(crate) async fn create(url: String, bytes: Vec<u8>) -> Result<(), Failure> {
         Place::File(path) => {
             let folder = path.parent().unwrap_or(path);
             let written = durable::create_folder(folder, SHARED_FOLDER)
-                .and_then(|()| durable::write(path, &bytes, SHARED_FILE));
+                .and_then(|()| durable::create_new(path, &bytes));
             written.map_err(on(&url))
         }
     }

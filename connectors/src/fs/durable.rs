@@ -38,6 +38,25 @@ pub fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     sync_name(path)
 }
 
+/// Creates a file under a name that no other file may have. A crash can leave a part of it.
+pub fn create_new(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file = File::create_new(path)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    sync_name(path)
+}
+
+/// Replaces a file by a hard link to another one, or else by a copy of it.
+pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    // A copy over a link would empty the original.
+    if to.exists() {
+        fs::remove_file(to)?;
+    }
+    fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))?;
+    File::open(to)?.sync_all()?;
+    sync_name(to)
+}
+
 /// Gives a complete file its final name, which may be that of an older file.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     File::open(from)?.sync_all()?;
@@ -146,6 +165,19 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"new");
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, PRIVATE_FILE);
         assert_eq!(fs::read_dir(folder_of(&path)).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_new_file_replaces_no_other_and_a_link_takes_no_room() {
+        let room = tempfile::tempdir().unwrap();
+        let (path, link) = (room.path().join("file"), room.path().join("link"));
+        create_new(&path, b"first").unwrap();
+        assert_eq!(create_new(&path, b"second").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        for _ in 0..2 {
+            link_or_copy(&path, &link).unwrap();
+            assert_eq!(fs::metadata(&path).unwrap().nlink(), 2);
+            assert_eq!(fs::read(&link).unwrap(), b"first");
+        }
     }
 
     #[test]

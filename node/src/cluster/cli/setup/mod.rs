@@ -174,7 +174,7 @@ fn copy_this_program(to: &Path) -> io::Result<()> {
     if fs::canonicalize(to).is_ok_and(|it| it == own) {
         return Ok(());
     }
-    durable::write(to, &fs::read(own)?, 0o755)
+    durable::link_or_copy(&own, to)
 }
 
 fn next_steps(plan: &Plan, what: &Setup, variables: &Path) -> Lines {
