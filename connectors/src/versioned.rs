@@ -40,6 +40,34 @@ pub fn decode<T: DeserializeOwned>(
     }
 }
 
+/// Encodes a value in version 1, which the releases read, or with a `suffix` in version 2.
+pub fn encode_with_suffix(
+    tag: u8,
+    value: &impl Serialize,
+    suffix: Option<&impl Serialize>,
+) -> Result<Vec<u8>, String> {
+    match suffix {
+        None => encode(tag, 1, value),
+        Some(suffix) => encode(tag, 2, &(value, suffix)),
+    }
+}
+
+/// Decodes what [`encode_with_suffix`] wrote.
+///
+/// # Errors
+/// As [`decode`].
+pub fn decode_with_suffix<T: DeserializeOwned, S: DeserializeOwned>(
+    tag: u8,
+    what: &str,
+    bytes: &[u8],
+) -> Result<(T, Option<S>), String> {
+    if bytes.get(1) == Some(&1) {
+        return Ok((decode(tag, 1, what, bytes)?, None));
+    }
+    let (value, suffix) = decode(tag, 2, what, bytes)?;
+    Ok((value, Some(suffix)))
+}
+
 /// The text for the user about bytes that cannot be decoded.
 pub fn damaged(what: &str) -> String {
     format!("{what} is damaged; restore the checkpoint store, or start over with --fresh")

@@ -19,28 +19,19 @@ use super::file::{Pause, Position, Range};
 use super::follow::Following;
 
 const TAG: u8 = b'Q';
-const VERSION: u8 = 1;
-/// The version of a file on a server follows. Local files keep the format that releases read.
-const VERSION_REMOTE: u8 = 2;
 /// Interval between looks for the answer of a server, or for the end of a pause.
 const POLL: Duration = Duration::from_millis(10);
 /// The rows that a scan gives in one time slice.
 const SCANNED_ROWS: usize = 4_096;
 
 pub(crate) fn encode(position: &Position) -> Vec<u8> {
-    match position.version {
-        None => versioned::encode(TAG, VERSION, position),
-        Some(version) => versioned::encode(TAG, VERSION_REMOTE, &(position, version)),
-    }
-    .expect("postcard encodes numbers")
+    let encoded = versioned::encode_with_suffix(TAG, position, position.version.as_ref());
+    encoded.expect("postcard encodes numbers")
 }
 
 fn decode_position(what: &str, bytes: &[u8]) -> Result<Position, String> {
-    if bytes.get(1) == Some(&VERSION) {
-        return versioned::decode(TAG, VERSION, what, bytes);
-    }
-    let (position, version) = versioned::decode(TAG, VERSION_REMOTE, what, bytes)?;
-    Ok(Position { version: Some(version), ..position })
+    let (position, version) = versioned::decode_with_suffix(TAG, what, bytes)?;
+    Ok(Position { version, ..position })
 }
 
 /// The file of a partition, the index of its range, and its position.

@@ -51,7 +51,7 @@ pub mod objects {
 }
 
 pub mod versioned {
-    pub use crate::versioned::{damaged, decode, encode};
+    pub use crate::versioned::{damaged, decode, decode_with_suffix, encode, encode_with_suffix};
 }
 
 /// The password or token in a file, without the end of its line.

@@ -7,7 +7,6 @@ use gear_core::api::Files;
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::id::{Attempt, Epoch};
 use gear_core::time::WallTime;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::at_most_once::DirectFile;
@@ -20,9 +19,6 @@ use crate::versioned;
 const TAG: u8 = b'F';
 /// The tag of [`Divided`].
 const TAG_DIVIDED: u8 = b'D';
-const VERSION: u8 = 1;
-/// The mount point follows. Sinks on the root disk keep the version that releases read.
-const VERSION_WITH_MOUNT: u8 = 2;
 const WHAT: &str = "the saved state of a file sink";
 /// A task's index in a file name has at least this many digits, so that the names sort.
 const INDEX_DIGITS: usize = 5;
@@ -72,27 +68,13 @@ pub(crate) struct Open {
 
 impl SinkState {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        encode(TAG, self, self.mount.as_ref())
+        versioned::encode_with_suffix(TAG, self, self.mount.as_ref())
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        decode(TAG, bytes).map(|(state, mount)| Self { mount, ..state })
+        versioned::decode_with_suffix(TAG, WHAT, bytes)
+            .map(|(state, mount)| Self { mount, ..state })
     }
-}
-
-fn encode(tag: u8, state: &impl Serialize, mount: Option<&String>) -> Result<Vec<u8>, String> {
-    match mount {
-        None => versioned::encode(tag, VERSION, state),
-        Some(mount) => versioned::encode(tag, VERSION_WITH_MOUNT, &(state, mount)),
-    }
-}
-
-fn decode<T: DeserializeOwned>(tag: u8, bytes: &[u8]) -> Result<(T, Option<String>), String> {
-    if bytes.get(1) == Some(&VERSION) {
-        return Ok((versioned::decode(tag, VERSION, WHAT, bytes)?, None));
-    }
-    let (state, mount) = versioned::decode(tag, VERSION_WITH_MOUNT, WHAT, bytes)?;
-    Ok((state, Some(mount)))
 }
 
 /// What a task's sink had staged at the barrier if its records choose their folders.
@@ -106,7 +88,7 @@ pub(crate) struct Divided {
 
 impl Divided {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        encode(TAG_DIVIDED, self, self.root.mount.as_ref())
+        versioned::encode_with_suffix(TAG_DIVIDED, self, self.root.mount.as_ref())
     }
 
     /// Also decodes the state of a sink whose records did not choose yet.
@@ -114,7 +96,8 @@ impl Divided {
         if bytes.first() == Some(&TAG) {
             return Ok(Self { root: SinkState::decode(bytes)?, folders: BTreeMap::new() });
         }
-        let (Self { root, folders }, mount) = decode(TAG_DIVIDED, bytes)?;
+        let (Self { root, folders }, mount) =
+            versioned::decode_with_suffix(TAG_DIVIDED, WHAT, bytes)?;
         Ok(Self { root: SinkState { mount, ..root }, folders })
     }
 }

@@ -7,9 +7,6 @@ use super::batch::BatchId;
 use crate::versioned;
 
 pub(crate) const TAG: u8 = b'B';
-const VERSION: u8 = 1;
-/// The id of the output follows. Sinks without one keep the version that releases read.
-const VERSION_WITH_ID: u8 = 2;
 pub(super) const WHAT: &str = "the saved state of a sink";
 
 /// The batches of a task that may not have been delivered.
@@ -41,18 +38,12 @@ pub(super) struct SavedBatch {
 
 impl SinkState {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        match &self.output_id {
-            None => versioned::encode(TAG, VERSION, self),
-            Some(id) => versioned::encode(TAG, VERSION_WITH_ID, &(self, id)),
-        }
+        versioned::encode_with_suffix(TAG, self, self.output_id.as_ref())
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        if bytes.get(1) == Some(&VERSION) {
-            return versioned::decode(TAG, VERSION, WHAT, bytes);
-        }
-        let (state, id) = versioned::decode(TAG, VERSION_WITH_ID, WHAT, bytes)?;
-        Ok(Self { output_id: Some(id), ..state })
+        let (state, output_id) = versioned::decode_with_suffix(TAG, WHAT, bytes)?;
+        Ok(Self { output_id, ..state })
     }
 
     /// The sink state of an epoch whose sealed batches have all been delivered.
