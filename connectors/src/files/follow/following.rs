@@ -97,8 +97,9 @@ impl<F: Faults> Following<'_, F> {
             Kept::Beginning if cursor.at == cursor.path => {
                 let path = &cursor.path;
                 return Err(ReadError::Final(format!(
-                    "{}. To skip the rest of it, rename it to {path}.1, let its program begin a \
-                     new log, and start the job again; or start over with --fresh",
+                    "{}. To skip the rest of it, rotate the log: move its older files up, rename \
+                     it to {path}.1, and let its program begin a new one. Then start the job \
+                     again; or start over with --fresh",
                     lost_more(cursor)
                 )));
             }
