@@ -178,7 +178,9 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
         let (mut read, mut found) = (positions(read), self.list(files)?);
         let mut is_same = !self.follows;
         found.retain(|file| {
-            read.remove(&*file.path).inspect(|at| is_same &= at.is_in(file, files)).is_none()
+            read.remove(&*file.path)
+                .inspect(|at| is_same = is_same && at.is_in(file, files))
+                .is_none()
         });
         // If a file is gone, a new one may have its rows, as after an overwrite by Spark.
         Ok(found.into_iter().filter(|_| is_same && read.is_empty()).flat_map(ranges).collect())

@@ -152,7 +152,6 @@ impl ReadBytes {
     pub(crate) fn note_skipped(&mut self, cursor: &Cursor, first: &[u8], last: &[u8]) {
         self.fingerprint = self.fingerprint_with(cursor, first);
         self.last_bytes = self.last_bytes_with(cursor, last);
-        self.fingerprint = self.fingerprint_with(cursor, last);
     }
 
     /// Adds what was read to the bytes before the offset.

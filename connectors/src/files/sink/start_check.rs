@@ -32,10 +32,11 @@ impl StartCheck {
         restored: Epoch,
         files: &mut dyn Files,
     ) -> Result<bool, String> {
-        match self
-            .verify(states, files)
-            .and_then(|is_done| self.find_published(states, restored, files).map(|()| is_done))
-        {
+        let checked = match self.verify(states, files) {
+            Ok(true) => self.find_published(states, restored, files).map(|()| true),
+            unfinished => unfinished,
+        };
+        match checked {
             Err(error) if error.kind == IoErrorKind::Unavailable => Ok(false),
             checked => checked.map_err(|error| describe(&error)),
         }

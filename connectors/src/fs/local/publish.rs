@@ -88,7 +88,7 @@ fn rename_new(from: &str, to: &str) -> io::Result<()> {
     match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
         // Not every file system can do both in one step.
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
-            if fs::symlink_metadata(to).is_ok() {
+            if exists(to) {
                 return Err(io::ErrorKind::AlreadyExists.into());
             }
             fs::rename(from, to)
