@@ -141,6 +141,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// that is as it was, also if the program has written new lines since. While a log grows by
     /// half as many lines, the source syncs it once in the background.
     ///
+    /// - While the source is behind a log, it keeps 128 checksums, and does not sync the log.
     /// - If a log has lost more than these lines, the job stops and says how to skip the rest.
     /// - A log that has kept less than 64 bytes, or less than 1,024 and less than half, counts as
     ///   truncated, and is read from its beginning. So does one that has lost all compared lines

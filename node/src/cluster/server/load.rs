@@ -76,7 +76,7 @@ mod tests {
         put("sys/fs/cgroup/node/cpu.max", "max 100000\n");
         put("sys/fs/cgroup/node/cpu.stat", "usage_usec 5\n");
         let (mut meter, now) = (LoadMeter::default(), Instant::now());
-        assert_eq!(meter.measure_below(root.path(), now), Some(0.75), "there is no quota");
+        assert_eq!(meter.measure_below(root.path(), now), Some(0.75), "the load average counts");
 
         put("sys/fs/cgroup/cpu.max", "50000 100000\n");
         let loads = [(0, 900_000), (5, 900_000), (10, 2_150_000)].map(|(seconds, used)| {
