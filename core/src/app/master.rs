@@ -600,9 +600,7 @@ impl<F: Faults> AppMaster<F> {
         notice(Level::Error, failure.to_string(), out);
         // The tasks on its executors belong to another app master, or to the next one.
         let why = match &failure {
-            Failure::Log(LogError::Superseded { .. } | LogError::FenceGone { .. }) => {
-                Some("another app master leads the app")
-            }
+            Failure::Log(error) if error.is_fenced() => Some("another app master leads the app"),
             Failure::Log(LogError::Store { .. }) if self.run.is_none() => {
                 Some("the app master could not read the checkpoint store")
             }

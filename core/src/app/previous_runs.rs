@@ -9,11 +9,11 @@ use crate::api::files::Files;
 use crate::api::source::Partition;
 use crate::checkpoint::history::{Records, settle};
 use crate::checkpoint::plan::AppPlan;
-use crate::checkpoint::record::{EpochRecord, Identity, Record};
+use crate::checkpoint::record::{EpochRecord, Identity, Record, object_name};
 use crate::dsl::{Job, ModelOp, SourceInfo};
 use crate::flow::logic::source::as_given;
 use crate::id::LogNumber;
-use crate::request::IoError;
+use crate::request::{IoError, StoreRequest};
 use crate::time::WallTime;
 
 /// What the commit log says about the earlier runs of a job.
@@ -22,6 +22,8 @@ pub struct EarlierRuns {
     /// The job to which the log belongs.
     pub identity: Option<Identity>,
     finished: Option<Finished>,
+    /// The fences that another fence follows.
+    idle_fences: Vec<LogNumber>,
 }
 
 /// The last epoch of a job that has finished.
@@ -78,7 +80,16 @@ impl EarlierRuns {
             let visible = record.sinks_committed.max(history.closed.unwrap_or_default());
             Finished { number, is_closed: visible >= record.epoch, record }
         });
-        Self { identity, finished }
+        let is_fence = |number| matches!(records.get(&number), Some(Ok(Record::Fence(_))));
+        let idle = records.keys().copied().filter(|it| is_fence(*it) && is_fence(it.next()));
+        Self { identity, finished, idle_fences: idle.collect() }
+    }
+
+    /// Deletes the fences of runs that have written nothing else, except the last one. Such a run
+    /// does not raise the floor, so a finished job that cron starts would collect them for ever.
+    /// The caller must know that all earlier processes have ended, and their requests too.
+    pub fn delete_idle_fences(&self) -> impl Iterator<Item = StoreRequest> {
+        self.idle_fences.iter().map(|number| StoreRequest::Delete { name: object_name(*number) })
     }
 
     /// The record with which the job has finished. The time at which it was written is the one that

@@ -520,9 +520,7 @@ impl<F: Faults> AppProcess<F> {
         match self.app_master.outcome() {
             None => {}
             // The app master with the higher term decides how the app continues.
-            Some(Outcome::Failed(Failure::Log(
-                LogError::Superseded { .. } | LogError::FenceGone { .. },
-            ))) => {
+            Some(Outcome::Failed(Failure::Log(error))) if error.is_fenced() => {
                 self.exit("another app master leads the app", out);
             }
             // The store may work again for the next app master. The masters start one, and show the

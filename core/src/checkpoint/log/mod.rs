@@ -180,6 +180,14 @@ pub enum LogError {
     },
 }
 
+impl LogError {
+    /// True if this app master has lost the lead, so that another one decides how the app goes on.
+    #[must_use]
+    pub const fn is_fenced(&self) -> bool {
+        matches!(self, Self::Superseded { .. } | Self::FenceGone { .. })
+    }
+}
+
 impl Log {
     /// A log that has not been read yet.
     ///

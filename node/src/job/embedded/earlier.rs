@@ -3,10 +3,9 @@
 use gear_connectors::files;
 use gear_core::api::Files;
 use gear_core::app::{AppPlan, EarlierRuns, NextRun, Refused, SourceError};
-use gear_core::checkpoint::record::{Record, object_name};
+use gear_core::checkpoint::record::object_name;
 use gear_core::dsl::Job;
-use gear_core::effect::{Level, StoreRequest};
-use gear_core::id::LogNumber;
+use gear_core::effect::Level;
 use gear_core::time::WallTime;
 use object_store::ObjectStore;
 
@@ -20,8 +19,6 @@ use crate::job::drivers::store::{local_runtime, perform};
 pub(super) struct Earlier {
     pub(super) runs: EarlierRuns,
     finished: WallTime,
-    /// The fences that another fence follows.
-    idle_fences: Vec<LogNumber>,
 }
 
 impl Earlier {
@@ -40,25 +37,17 @@ impl Earlier {
                 Some(number) => commit_log::written(store, &object_name(number)).await,
                 None => None,
             };
-            let is_fence = |record: &Result<Record, _>| matches!(record, Ok(Record::Fence(_)));
-            let pairs = records.iter().zip(records.iter().skip(1));
-            let idle = pairs.filter(|(one, next)| {
-                one.0.next() == *next.0 && is_fence(one.1) && is_fence(next.1)
-            });
-            let idle_fences = idle.map(|((number, _), _)| *number).collect();
             // Without a time, only the lengths of files show that they have changed.
-            Ok(Self { runs, finished: written.unwrap_or(WallTime(i64::MAX)), idle_fences })
+            Ok(Self { runs, finished: written.unwrap_or(WallTime(i64::MAX)) })
         })
     }
 
-    /// Deletes the fences of runs that have written nothing else, except the last one. Such a run
-    /// does not raise the floor, so a finished job that cron starts would collect them for ever.
-    /// The caller must know that all earlier processes have ended. A failure only costs room.
+    /// Carries out [`EarlierRuns::delete_idle_fences`]. A failure only costs room.
     pub(super) fn delete_idle_fences(&self, store: &dyn ObjectStore) {
         let Ok(runtime) = local_runtime() else { return };
         erased::block_on(&runtime, async {
-            for number in &self.idle_fences {
-                perform(store, StoreRequest::Delete { name: object_name(*number) }).await;
+            for request in self.runs.delete_idle_fences() {
+                perform(store, request).await;
             }
         });
     }

@@ -88,6 +88,7 @@ impl<F: Faults> World<'_, F> {
         } else {
             self.count("crash");
             self.lose_power();
+            self.delete_idle_fences();
         }
         self.remove_oldest();
         self.start_process();
@@ -115,6 +116,17 @@ impl<F: Faults> World<'_, F> {
                 self.now = at;
                 self.happen(process, event);
             }
+        }
+    }
+
+    /// Does what the only process of a job does at its start, if no old request can still arrive.
+    fn delete_idle_fences(&mut self) {
+        if self.queue.values().any(|(_, event)| matches!(event, Event::Store { .. })) {
+            return;
+        }
+        for request in self.earlier_runs().delete_idle_fences() {
+            self.seen("an idle fence was deleted");
+            self.store.perform(&request);
         }
     }
 

@@ -6,7 +6,6 @@ use gear_connectors::kafka::model::ProducerFaults;
 use gear_connectors::model::ModelDisk;
 use gear_connectors::services;
 use gear_core::app::{EarlierRuns, Failure, NextRun, Outcome, Refused};
-use gear_core::checkpoint::LogError;
 use gear_core::checkpoint::record::{FOLDER, Record, number_of};
 use gear_core::effect::{Effect, IoError, IoRequest, Place, StoreReply, StoreRequest};
 use gear_core::executor::Activity;
@@ -185,17 +184,18 @@ impl<'c, F: Faults> World<'c, F> {
 
     /// What a run that starts now would do first, according to the log.
     pub(crate) fn next_run(&mut self) -> Result<NextRun, Refused> {
-        let StoreReply::Names(names) =
-            self.store.perform(&StoreRequest::List { prefix: FOLDER.into() })
-        else {
-            return Ok(NextRun::Continue);
-        };
+        let runs = self.earlier_runs();
+        let job = built(self.config, self.backfill, 0).job;
+        runs.next(&job, WallTime(i64::MAX), &mut self.files, &mut |_, _| Ok(None))
+    }
+
+    pub(super) fn earlier_runs(&mut self) -> EarlierRuns {
+        let listed = self.store.perform(&StoreRequest::List { prefix: FOLDER.into() });
+        let StoreReply::Names(names) = listed else { return EarlierRuns::default() };
         let record = |name: &String| {
             Some((number_of(name)?, Record::decode(self.store.get(name).unwrap_or_default())))
         };
-        let runs = EarlierRuns::of(&names.iter().filter_map(record).collect());
-        let job = built(self.config, self.backfill, 0).job;
-        runs.next(&job, WallTime(i64::MAX), &mut self.files, &mut |_, _| Ok(None))
+        EarlierRuns::of(&names.iter().filter_map(record).collect())
     }
 
     /// Starts the finished job once more.
@@ -617,7 +617,7 @@ impl<'c, F: Faults> World<'c, F> {
         }
         let superseded = matches!(
             &outcome,
-            Outcome::Failed(Failure::Log(LogError::Superseded { .. } | LogError::FenceGone { .. }))
+            Outcome::Failed(Failure::Log(error)) if error.is_fenced()
         );
         if superseded {
             self.seen("superseded");
