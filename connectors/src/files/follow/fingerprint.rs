@@ -6,15 +6,15 @@
 use std::borrow::Cow;
 
 use gear_core::api::{FileInfo, Files};
-use gear_core::effect::{IoError, IoErrorKind};
+use gear_core::effect::IoError;
 
+use super::comparison::{TrailComparison, expand, still_expanding};
 use super::listing::LogFile;
 use super::trail::{Kept, Trail};
 use crate::files::text::access::{bytes_at, is_at, look};
 use crate::files::text::cursor::Cursor;
 use crate::files::text::decoded::Coded;
-use crate::files::text::error::CodedError;
-use crate::files::text::kind::{Encoding, marked};
+use crate::files::text::kind::{Encoding, Form, marked};
 use crate::files::text::records::Framing;
 use crate::fs::capabilities;
 
@@ -79,22 +79,6 @@ impl Fingerprint {
     }
 }
 
-/// As [`Coded::bytes_at`]. A file that cannot be decoded has no bytes, but the reader waits for one
-/// that is unavailable.
-fn expand(
-    coded: &mut Coded,
-    path: &str,
-    offset: u64,
-    len: usize,
-    files: &mut dyn Files,
-) -> Result<Option<Vec<u8>>, IoError> {
-    match coded.bytes_at(path, offset, len, files) {
-        Ok(bytes) => Ok(bytes),
-        Err(CodedError::Io(error)) if error.kind == IoErrorKind::Unavailable => Err(error),
-        Err(_) => Ok(Some(Vec::new())),
-    }
-}
-
 /// The search for the compressed file that has what a partition has read up to an offset.
 #[derive(Default)]
 struct Search {
@@ -119,6 +103,8 @@ pub(crate) struct ReadBytes {
     pub(crate) trail: Trail,
     /// True from a restored position until its file is found, which may have lost its end.
     pub(crate) is_restored: bool,
+    /// Until then, the files that are compared with the trail.
+    comparisons: Vec<TrailComparison>,
 }
 
 impl ReadBytes {
@@ -199,17 +185,68 @@ impl ReadBytes {
         Ok(bytes_at(&cursor.at, cursor.offset - len as u64, len, files)? == self.last_bytes)
     }
 
-    /// How much a file that is not compressed has of what was read.
-    pub(crate) fn kept_in(&self, path: &str, files: &mut dyn Files) -> Result<Kept, IoError> {
-        let kept = self.trail.kept_in(path, files)?;
-        let is_within = matches!(kept, Kept::UpTo(offset) if offset < self.fingerprint.end());
-        let is_same = is_within || self.fingerprint.is_of(path, files)?;
+    /// As [`Self::is_as_read`], but it decodes the file of a restored position if necessary.
+    pub(crate) fn has_last_line(
+        &mut self,
+        cursor: &Cursor,
+        encoding: Encoding,
+        files: &mut dyn Files,
+    ) -> Result<bool, IoError> {
+        let needs_decoding = self.is_restored && cursor.is_coded && self.trail.shift().is_none();
+        let Some(identity) = cursor.identity.filter(|_| needs_decoding) else {
+            return self.is_as_read(cursor, files);
+        };
+        let comparison = comparison_of(&mut self.comparisons, identity, encoding);
+        comparison.run(&self.trail, &cursor.at, files).map(|_| comparison.has_last_line())
+    }
+
+    /// How much a file has of what was read.
+    pub(crate) fn kept_in(
+        &mut self,
+        cursor: &Cursor,
+        log: &LogFile,
+        encoding: Encoding,
+        files: &mut dyn Files,
+    ) -> Result<Kept, IoError> {
+        let (path, mut trail) = (&log.file.path, Cow::Borrowed(&self.trail));
+        if log.is_compressed {
+            trail.to_mut().move_to_compressed(cursor.offset - self.offset_in_text(cursor));
+        }
+        let comparison = comparison_of(&mut self.comparisons, log.file.identity, encoding);
+        let kept = comparison.run(&trail, path, files)?;
+        let is_same = match kept {
+            Kept::UpTo(offset) if offset < self.fingerprint.end() => true,
+            _ if log.is_compressed => self.fingerprint.is_of_compressed(path, files)?,
+            _ => self.fingerprint.is_of(path, files)?,
+        };
         Ok(if is_same { kept } else { Kept::Nothing })
+    }
+
+    /// The offset of the end of the current file.
+    pub(crate) fn end_of(
+        &mut self,
+        file: &FileInfo,
+        encoding: Encoding,
+        files: &mut dyn Files,
+    ) -> Result<u64, IoError> {
+        let comparison = comparison_of(&mut self.comparisons, file.identity, encoding);
+        comparison.end(&self.trail, &file.path, files)
+    }
+
+    /// The file of a restored position has been found and compared.
+    pub(crate) fn end_restore(&mut self, is_compressed: bool) {
+        (self.is_restored, self.comparisons) = (false, Vec::new());
+        if is_compressed {
+            self.trail = Trail::default();
+        }
     }
 
     /// Takes what the file has before the offset of the cursor, which was moved.
     pub(crate) fn renew(&mut self, cursor: &Cursor, files: &mut dyn Files) -> Result<(), IoError> {
-        if !cursor.is_coded {
+        if cursor.is_coded {
+            // Both may be left of the file of which this is a compressed copy.
+            (self.last_bytes, self.fingerprint) = Default::default();
+        } else {
             let fingerprint = Fingerprint::read(&cursor.at, cursor.offset, files)?;
             let len = cursor.offset.saturating_sub(fingerprint.mark.into()).min(TAIL_BYTES as u64);
             self.last_bytes = bytes_at(&cursor.at, cursor.offset - len, len as usize, files)?;
@@ -286,9 +323,7 @@ impl ReadBytes {
             let mut coded = now.map_or_else(new, |(_, coded)| coded);
             let Some(text) = expand(&mut coded, path, from, len, files)? else {
                 search.now = Some((identity, coded));
-                let reason = "the file is still being expanded".to_owned();
-                let (path, kind) = (path.clone(), IoErrorKind::Unavailable);
-                return Err(IoError { path, reason, kind });
+                return Err(still_expanding(path));
             };
             is_it = text == self.last_bytes;
         }
@@ -301,6 +336,7 @@ impl ReadBytes {
     /// True if the partition waits only because a large file is being expanded.
     pub(crate) fn is_searching(&self) -> bool {
         self.search.as_ref().is_some_and(|search| search.now.is_some())
+            || self.comparisons.iter().any(|it| it.is_decoding)
     }
 
     /// True if the file that now has the name of the current one is a copy of it. From then on the
@@ -319,11 +355,25 @@ impl ReadBytes {
     }
 }
 
-/// Adds what was read at a cursor to a trail, if a file has these very bytes and can lose them.
+/// The comparison with a file, which goes on where it was interrupted.
+fn comparison_of(
+    all: &mut Vec<TrailComparison>,
+    identity: u64,
+    encoding: Encoding,
+) -> &mut TrailComparison {
+    let place = all.iter().position(|it| it.identity == identity).unwrap_or_else(|| {
+        all.push(TrailComparison::new(identity, encoding));
+        all.len() - 1
+    });
+    &mut all[place]
+}
+
+/// Adds what was read at a cursor to a trail, if its file can lose lines.
 fn extend(trail: &mut Trail, cursor: &Cursor, read: &[u8]) {
-    let shift = cursor.coded.as_ref().map_or(Some(0), |coded| coded.decoder.shift());
-    if let Some(shift) = shift.filter(|_| capabilities(&cursor.at).keeps_identity) {
-        trail.add(cursor.offset, shift, read);
+    let decoder = cursor.coded.as_ref().map(|coded| &coded.decoder);
+    let is_compressed = matches!(cursor.form, Some(Form::Coded { compression: Some(_) }));
+    if !is_compressed && capabilities(&cursor.at).keeps_identity {
+        trail.add(cursor.offset, decoder.map_or(Some(0), |it| it.shift()), read);
     }
 }
 

@@ -23,6 +23,7 @@ use crate::faults::{Fault, Faults};
 use crate::files::text::access::{is_at, is_written_after, look};
 use crate::files::text::cursor::Cursor;
 use crate::files::text::error::{ReadError, read_error};
+use crate::files::text::kind::Encoding;
 use crate::files::text::warnings::Warnings;
 use crate::fs::capabilities;
 
@@ -53,6 +54,7 @@ pub(crate) struct Following<'a, F> {
     pub(crate) earlier: &'a BTreeSet<u64>,
     pub(crate) pending: &'a mut VecDeque<(Advance, Option<u32>)>,
     pub(crate) warnings: &'a mut Warnings,
+    pub(crate) encoding: Encoding,
     pub(crate) faults: PhantomData<F>,
 }
 
@@ -73,7 +75,7 @@ impl<F: Faults> Following<'_, F> {
             if self.tail.read.is_restored && self.tail.state.is_found() {
                 // If the check fails, the search is repeated before anything is read.
                 self.check_end(cx).inspect_err(|_| self.tail.state.lose())?;
-                self.tail.read.is_restored = false;
+                self.tail.read.end_restore(self.tail.is_compressed);
             }
         } else if let Some(here) = here {
             check(&mut tail.cursor, &here, None, cx.files)?;
@@ -85,13 +87,17 @@ impl<F: Faults> Following<'_, F> {
 
     /// Goes back behind the last line that the file of a restored position has kept.
     fn check_end(&mut self, cx: &mut SourceContext<'_>) -> Result<(), ReadError> {
-        let Tail { cursor, read, .. } = &*self.tail;
-        let offset = cursor.offset;
+        let Tail { cursor, read, is_compressed, .. } = &mut *self.tail;
+        let (offset, encoding) = (cursor.offset, self.encoding);
         let failed = |error| read_error(error, offset);
-        if read.trail.is_empty() || read.is_as_read(cursor, cx.files).map_err(failed)? {
+        if read.trail.is_empty()
+            || read.has_last_line(cursor, encoding, cx.files).map_err(failed)?
+        {
             return Ok(());
         }
-        let (to, notice) = match read.kept_in(&cursor.at, cx.files).map_err(failed)? {
+        let file = LogFile::plain(cx.files.stat(&cursor.at).map_err(failed)?);
+        let log = LogFile { is_compressed: *is_compressed, ..file };
+        let (to, notice) = match read.kept_in(cursor, &log, encoding, cx.files).map_err(failed)? {
             Kept::Nothing => return Ok(()),
             Kept::UpTo(kept) => (kept, lost_end(cursor, kept)),
             Kept::Beginning if cursor.at == cursor.path => {
@@ -104,9 +110,8 @@ impl<F: Faults> Following<'_, F> {
                 )));
             }
             Kept::Beginning => {
-                let len = cx.files.stat(&cursor.at).map_err(failed)?.len;
                 let notice = format!("{}. It skips the rest of this old file", lost_more(cursor));
-                (read.trail.offset_of_end(len), notice)
+                (read.end_of(&log.file, encoding, cx.files).map_err(failed)?, notice)
             }
         };
         self.tail.move_to(to, cx.files).map_err(failed)?;
@@ -197,9 +202,11 @@ impl<F: Faults> Following<'_, F> {
     fn probe(&mut self, probe: &Probe, files: &mut dyn Files) -> Result<bool, IoError> {
         let Tail { cursor, read, end_written, .. } = &mut *self.tail;
         Ok(match probe {
-            Probe::IsAsRead => read.is_as_read(cursor, files)?,
+            Probe::IsAsRead => read.has_last_line(cursor, self.encoding, files)?,
             Probe::HasReadBytes(file) => read.is_in(cursor, file, files)?,
-            Probe::HasLostEnd(path) => read.kept_in(path, files)? != Kept::Nothing,
+            Probe::HasLostEnd(file) => {
+                read.kept_in(cursor, file, self.encoding, files)? != Kept::Nothing
+            }
             Probe::IsTruncatedAfter { log, copy } => is_younger(log, copy, files)?,
             Probe::IsWrittenAfter(path, other) => is_written_after(path, other, files),
             Probe::IsUntouched(path) => {

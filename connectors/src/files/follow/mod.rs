@@ -5,6 +5,7 @@
 //! returns steps, which `Following` carries out. `DiscoveredFiles` decides which of the files that
 //! appear need a tail of their own.
 
+mod comparison;
 pub(crate) mod discovery;
 pub(super) mod facts;
 pub(super) mod fingerprint;

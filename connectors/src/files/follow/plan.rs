@@ -46,7 +46,7 @@ pub(crate) enum Probe {
     /// This file has the first and the last bytes that were read.
     HasReadBytes(LogFile),
     /// This file has what was read, except for the last lines.
-    HasLostEnd(String),
+    HasLostEnd(LogFile),
     /// The log does not begin like its copy.
     IsTruncatedAfter {
         log: FileInfo,
@@ -233,9 +233,9 @@ impl Situation<'_> {
         }
         let is_here = self.own_here().is_some();
         // The file has lost its end in a power cut, and may have been copied since.
-        let copy = self.log.rotated().get(next).filter(|it| !it.is_compressed).cloned();
+        let copy = self.log.rotated().get(next).cloned();
         for file in copy.into_iter().chain(self.own_here().cloned().map(LogFile::plain)) {
-            if tail.read.is_restored && self.probe(Probe::HasLostEnd(file.file.path.clone()))? {
+            if tail.read.is_restored && self.probe(Probe::HasLostEnd(file.clone()))? {
                 return Ok(vec![Step::ContinueIn(file)]);
             }
         }

@@ -249,9 +249,12 @@ impl Tail {
             self.is_copy = true;
             if log.is_compressed {
                 // The offset is now one in decoded text, also if it is saved before the next read.
-                (self.cursor.offset, self.cursor.is_coded) =
-                    (self.read.offset_in_text(&self.cursor), true);
-                self.read.trail = Trail::default();
+                let offset = self.read.offset_in_text(&self.cursor);
+                match self.read.is_restored {
+                    true => self.read.trail.move_to_compressed(self.cursor.offset - offset),
+                    false => self.read.trail = Trail::default(),
+                }
+                (self.cursor.offset, self.cursor.is_coded) = (offset, true);
             }
         }
         self.read.end_search(is_other);

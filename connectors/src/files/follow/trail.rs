@@ -31,12 +31,15 @@ const COMMON_BYTES_MIN: u64 = 64;
 /// Up to this many bytes, the same holds unless they are most of what was read.
 const BANNER_BYTES_MAX: u64 = 1_024;
 
+/// What a position has in the place of a missing shift.
+const NO_SHIFT: u8 = u8::MAX;
+
 /// The checksum of a line that was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Mark {
+pub(super) struct Mark {
     /// The offset behind the line.
     end: u64,
-    len: u16,
+    pub(super) len: u16,
     checksum: u16,
 }
 
@@ -46,7 +49,11 @@ impl Mark {
         Self { end, len: last.len() as u16, checksum: crc32c::crc32c(last) as u16 }
     }
 
-    const fn start(self) -> u64 {
+    pub(super) fn fits(self, line: &[u8]) -> bool {
+        Self::of(line, self.end) == self
+    }
+
+    pub(super) const fn start(self) -> u64 {
         self.end - self.len as u64
     }
 
@@ -83,7 +90,8 @@ pub(crate) struct Trail {
     /// An early line. It tells a log that has lost more than the trail from a truncated one.
     witness: Option<Mark>,
     /// How many bytes the file has in front of the offsets: the byte-order mark of decoded text.
-    shift: u8,
+    /// `None` if the file has the text in another encoding, or compressed.
+    shift: Option<u8>,
     /// Among how many partitions [`TASK_LINES`] are shared.
     shared_by: usize,
     /// The lines since the last sync; `None` until the reader has caught up with the file.
@@ -104,7 +112,7 @@ impl Trail {
     }
 
     /// Adds the lines that were read at this offset, which is `shift` bytes further in the file.
-    pub(crate) fn add(&mut self, offset: u64, shift: u8, read: &[u8]) {
+    pub(crate) fn add(&mut self, offset: u64, shift: Option<u8>, read: &[u8]) {
         let Some((_, without_last_break)) = read.split_last() else { return };
         self.shift = shift;
         if self.witness.is_none() {
@@ -152,45 +160,56 @@ impl Trail {
         self.witness.take_if(|witness| witness.end > offset);
     }
 
-    /// The offset of the end of a file of this length.
-    pub(crate) fn offset_of_end(&self, len: u64) -> u64 {
-        len.saturating_sub(self.shift.into())
-    }
-
-    /// True if a file has the last line, or if none is known.
-    pub(crate) fn ends_in(&self, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
-        self.marks.back().map_or(Ok(true), |last| self.has(*last, path, files))
-    }
-
-    /// How much a file that is not compressed has of what was read.
-    pub(crate) fn kept_in(&self, path: &str, files: &mut dyn Files) -> Result<Kept, IoError> {
-        let mut common = None;
-        for mark in &self.marks {
-            if !self.has(*mark, path, files)? {
-                break;
-            }
-            common = Some(mark.end);
+    /// Makes it the trail of a compressed copy, whose text lacks this many bytes in front.
+    pub(crate) fn move_to_compressed(&mut self, lacking: u64) {
+        self.shift = None;
+        for mark in self.marks.iter_mut().chain(&mut self.witness) {
+            mark.end -= lacking.min(mark.start());
         }
+    }
+
+    pub(crate) const fn shift(&self) -> Option<u8> {
+        self.shift
+    }
+
+    /// All marks with the witness, in the order of the file.
+    pub(super) fn all_marks(&self) -> Vec<Mark> {
+        let mut all = Vec::from_iter(self.marks.iter().copied());
+        if let Some(witness) = self.witness {
+            all.insert(all.partition_point(|it| it.start() < witness.start()), witness);
+        }
+        all
+    }
+
+    /// False if a file lacks the last line, and that shows without decoding it.
+    pub(crate) fn ends_in(&self, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
+        let Some((last, shift)) = self.marks.back().zip(self.shift) else { return Ok(true) };
+        let at = last.start().saturating_add(shift.into());
+        Ok(last.fits(&bytes_at(path, at, last.len.into(), files)?))
+    }
+
+    /// How much a file has of what was read. `found` says which of [`Self::all_marks`] it has.
+    pub(super) fn kept(&self, found: &[bool]) -> Kept {
+        let mut found = found.to_vec();
+        let place = self.all_marks().iter().position(|it| Some(*it) == self.witness);
+        let is_witnessed = place.map(|place| found.remove(place));
+        let common = self.marks.iter().zip(found).take_while(|(_, is_found)| *is_found).last();
+        let common = common.map(|(mark, _)| mark.end);
         let witness = self.witness.filter(|it| common.is_none_or(|common| it.end <= common));
-        let is_witnessed = witness.map(|it| self.has(it, path, files)).transpose()?;
+        let is_witnessed = witness.and(is_witnessed);
         let read = self.marks.back().map_or(0, |last| last.end);
         let least = (read / 2).clamp(COMMON_BYTES_MIN, BANNER_BYTES_MAX);
-        Ok(match (common, is_witnessed) {
+        match (common, is_witnessed) {
             (Some(common), None | Some(true)) if common >= least => Kept::UpTo(common),
             (None, Some(true)) => Kept::Beginning,
             _ => Kept::Nothing,
-        })
-    }
-
-    fn has(&self, mark: Mark, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
-        let at = mark.start().saturating_add(self.shift.into());
-        Ok(Mark::of(&bytes_at(path, at, mark.len.into(), files)?, mark.end) == mark)
+        }
     }
 
     /// Appends the trail to a position: the shift, whether there is a witness, the number of the
     /// other marks, and all of them.
     pub(crate) fn write(&self, mut bytes: Vec<u8>) -> Vec<u8> {
-        bytes.extend([self.shift, u8::from(self.witness.is_some())]);
+        bytes.extend([self.shift.unwrap_or(NO_SHIFT), u8::from(self.witness.is_some())]);
         bytes.extend((self.marks.len() as u16).to_le_bytes());
         let bytes = self.witness.iter().fold(bytes, |bytes, witness| witness.write(0, bytes));
         let next = |(from, bytes), mark: &Mark| (mark.end, mark.write(from, bytes));
@@ -210,6 +229,7 @@ impl Trail {
         for _ in 0..u16::from_le_bytes([low, high]) {
             marks.push_back(next(marks.back().map_or(0, |last| last.end))?);
         }
+        let shift = Some(shift).filter(|it| *it != NO_SHIFT);
         Some((Self { marks, witness, shift, ..Self::default() }, rest))
     }
 }

@@ -20,6 +20,7 @@ use crate::files::follow::listing::ListingCache;
 use crate::files::follow::patterns::Patterns;
 use crate::files::follow::tail::{Scope, Tail};
 use crate::files::text::error::ReadError;
+use crate::files::text::kind::Encoding;
 use crate::files::text::warnings::Warnings;
 use crate::fs::ONCE;
 use crate::fs::capabilities;
@@ -177,8 +178,10 @@ impl Parts {
     pub(super) fn following<'a, F>(
         &'a mut self,
         warnings: &'a mut Warnings,
+        encoding: Encoding,
     ) -> Option<Following<'a, F>> {
         Some(Following {
+            encoding,
             number: self.current,
             tail: self.parts[self.current].tail_mut()?,
             patterns: &self.patterns,

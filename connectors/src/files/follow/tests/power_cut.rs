@@ -9,7 +9,8 @@ use proptest::prelude::*;
 use super::rotation::{LOG, Rotation, lines, more, start};
 use crate::files::follow::trail::{LINES_MAX, Trail, WRITTEN_BACK_WITHIN};
 use crate::files::source::tests::reading::{Read, cx, pass, read, saved, text};
-use crate::files::{FilesReader, FilesSource, source};
+use crate::files::text::tests::decoded::gzip;
+use crate::files::{Encoding, FilesReader, FilesSource, PASSED_PER_TURN, source};
 use crate::model::ModelDisk;
 
 /// Lines of one width, so that lengths tell nothing.
@@ -26,8 +27,12 @@ fn catch_up(reader: &mut FilesReader, disk: &mut ModelDisk) {
 }
 
 /// The positions of a job that has read these lines.
-fn after_reading(connector: &FilesSource, log: &str, disk: &mut ModelDisk) -> Vec<Partition> {
-    disk.put(LOG, log);
+fn after_reading(
+    connector: &FilesSource,
+    log: impl AsRef<[u8]>,
+    disk: &mut ModelDisk,
+) -> Vec<Partition> {
+    disk.put(LOG, log.as_ref());
     let mut reader = start(connector, &[], disk);
     catch_up(&mut reader, disk);
     saved(&reader)
@@ -40,7 +45,7 @@ fn only_new_lines_count_whatever_is_written_before_the_job_starts() {
         rotations.into_iter().flat_map(|it| [0, 20, 100, 300].map(|n| (it, n)))
     {
         let (connector, mut disk) = (source([LOG]).follow(), ModelDisk::new(0));
-        let old = after_reading(&connector, &rows(0..5_100), &mut disk);
+        let old = after_reading(&connector, rows(0..5_100), &mut disk);
         disk.truncate(LOG, rows(0..5_000).len());
         disk.append(LOG, rows(5_100..5_100 + written).as_bytes());
         rotation.inspect(|rotation| rotation.rotate(&mut disk, 1));
@@ -58,7 +63,7 @@ fn only_new_lines_count_whatever_is_written_before_the_job_starts() {
 fn a_torn_line_and_zeros_are_read_as_the_file_has_them() {
     for (end, first) in [("00000", "000000000060,x"), ("\0\0\0\0\0\0\0\0\0\0\0\0", "0000060,x")] {
         let (connector, mut disk) = (source([LOG]).follow(), ModelDisk::new(0));
-        let old = after_reading(&connector, &rows(0..60), &mut disk);
+        let old = after_reading(&connector, rows(0..60), &mut disk);
         disk.truncate(LOG, rows(0..50).len());
         disk.append(LOG, end.as_bytes());
         let mut reader = start(&connector, &old, &mut disk);
@@ -76,7 +81,7 @@ fn rows_of_csv_and_records_of_json_count_once_too() {
     for (connector, records) in [csv, (source([LOG]).follow().json(), objects)] {
         for (mark, written) in [("", 0), ("", 300), ("\u{feff}", 20), ("\u{feff}", 300)] {
             let mut disk = ModelDisk::new(0);
-            let old = after_reading(&connector, &(mark.to_owned() + &records(0..1_100)), &mut disk);
+            let old = after_reading(&connector, mark.to_owned() + &records(0..1_100), &mut disk);
             disk.truncate(LOG, mark.len() + records(0..1_000).len());
             disk.append(LOG, records(1_100..1_100 + written).as_bytes());
             let mut reader = start(&connector, &old, &mut disk);
@@ -88,11 +93,66 @@ fn rows_of_csv_and_records_of_json_count_once_too() {
     }
 }
 
+/// Rotates the log, and compresses its old file.
+fn compress(disk: &mut ModelDisk, rotation: Rotation) {
+    rotation.rotate(disk, 1);
+    let old = format!("{LOG}.1");
+    disk.put(&format!("{old}.gz"), gzip(disk.content(&old).unwrap()));
+    disk.remove(&old);
+}
+
+#[test]
+fn a_log_counts_once_in_any_encoding_and_if_it_is_compressed_after_the_cut() {
+    let utf8: fn(&str) -> Vec<u8> = |text| text.into();
+    let plain = || source([LOG]).follow();
+    let kinds = [
+        (plain(), "", utf8),
+        (plain(), "\u{feff}", utf8),
+        (plain().csv(b','), "\u{feff}", utf8),
+        (plain(), "\u{feff}", |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect()),
+        (plain().encoding(Encoding::Latin1), "", |text| text.chars().map(|it| it as u8).collect()),
+    ];
+    let rows = |numbers| rows(numbers).replace('x', "é");
+    let rotations = [None, Some(Rotation::Rename), Some(Rotation::CopyAndTruncate)];
+    for (kind, (connector, mark, encode)) in kinds.iter().enumerate() {
+        for (rotation, end) in rotations.into_iter().flat_map(|it| [(it, 1_120), (it, 1_400)]) {
+            let mut disk = ModelDisk::new(0);
+            let log = |lines| encode(&format!("{mark}{}", rows(0..lines)));
+            let old = after_reading(connector, log(1_100), &mut disk);
+            disk.truncate(LOG, log(1_000).len());
+            disk.append(LOG, &encode(&rows(1_100..end)));
+            if let Some(rotation) = rotation {
+                compress(&mut disk, rotation);
+                disk.append(LOG, &encode(mark));
+            }
+            disk.append(LOG, &encode(&rows(end..end + 5)));
+            let found = more(&mut start(connector, &old, &mut disk), &mut disk);
+            assert!(found == lines(&rows(1_100..end + 5)), "{kind}, {rotation:?}, {end}");
+        }
+    }
+}
+
+#[test]
+fn a_compressed_log_is_compared_over_several_time_slices() {
+    let padding = format!("{}\n", "x".repeat(9_999)).repeat(PASSED_PER_TURN as usize / 8_000);
+    for (kept, expected) in [(3_000, "first second"), (0, "second")] {
+        let (connector, mut disk) = (source([LOG]).follow(), ModelDisk::new(0));
+        let old = after_reading(&connector, padding.clone() + &rows(0..3_010), &mut disk);
+        disk.truncate(LOG, padding.len() + rows(0..kept).len());
+        disk.append(LOG, b"first\n");
+        compress(&mut disk, Rotation::Rename);
+        disk.append(LOG, b"second\n");
+        let mut reader = start(&connector, &old, &mut disk);
+        assert!(more(&mut reader, &mut disk) == lines(expected), "{kept}");
+        assert!(reader.notice().unwrap().contains("power cut"));
+    }
+}
+
 #[test]
 fn a_truncated_log_with_the_same_banner_is_read_from_its_beginning() {
     let banner = "the-server-has-started\n".repeat(4);
     let (connector, mut disk) = (source([LOG]).follow(), ModelDisk::new(0));
-    let old = after_reading(&connector, &(banner.clone() + &rows(0..100)), &mut disk);
+    let old = after_reading(&connector, banner.clone() + &rows(0..100), &mut disk);
     let new = banner + &rows(100..110);
     disk.truncate(LOG, 0);
     disk.append(LOG, new.as_bytes());
@@ -102,7 +162,7 @@ fn a_truncated_log_with_the_same_banner_is_read_from_its_beginning() {
 #[test]
 fn a_loss_beyond_the_trail_stops_the_job_and_its_advice_works() {
     let (connector, mut disk) = (source([LOG]).follow(), ModelDisk::new(0));
-    let old = after_reading(&connector, &rows(0..2_000 + 2 * LINES_MAX), &mut disk);
+    let old = after_reading(&connector, rows(0..2_000 + 2 * LINES_MAX), &mut disk);
     disk.truncate(LOG, rows(0..2_000).len());
     disk.append(LOG, rows(9_000..9_010).as_bytes());
     let mut reader = connector.source();
@@ -157,7 +217,7 @@ proptest! {
     ) {
         let (mut trail, mut offset) = (Trail::default(), 0);
         for (gap, read) in reads {
-            trail.add(offset + gap, 3, read.as_bytes());
+            trail.add(offset + gap, Some(3), read.as_bytes());
             offset += gap + read.len() as u64;
         }
         let bytes = trail.write(Vec::new());
