@@ -1,4 +1,5 @@
-//! The files that a killed task of a sink has left in `.staged`.
+//! The files that a killed task of a sink has left in `.staged` on HDFS. To list that folder can
+//! take long, so the task only gives a pattern, and the driver lists it in the background.
 //!
 //! Most of them were written after the last epoch, so the epoch's record does not name them. But
 //! their names show whose they are: the files that a task stages between two starts differ only in
@@ -15,10 +16,12 @@
 //! writes to the same folder. It may do so only if the savepoint has the last epoch of the app
 //! before it, whose record names the same files.
 
-use super::capabilities;
+use super::{capabilities, receipts};
 
 /// Stands for the numbers at the end of the names.
 const ALL: &str = "*";
+/// Stands behind a generation for all earlier ones, with any attempt.
+const EARLIER: &str = "-<-";
 
 /// The path with which an `IoRequest::Remove` removes this staged file and all others of the same
 /// start. `None` on a file system without leases.
@@ -27,17 +30,29 @@ pub(crate) fn all_like(staged: &str) -> Option<String> {
     Some(format!("{start}-{ALL}"))
 }
 
-/// What the files have in common for which a path from [`all_like`] stands. `None` for the path of
-/// a single file.
+/// The same for all starts of the file's task that have an earlier generation. They may have been
+/// killed before any record named a file of theirs.
+pub(crate) fn all_before(staged: &str) -> Option<String> {
+    let generation = staged.rsplitn(3, '-').nth(2).filter(|_| capabilities(staged).has_leases)?;
+    Some(format!("{generation}{EARLIER}{ALL}"))
+}
+
+/// What the files have in common for which such a path stands. `None` for that of a single file.
 pub(crate) fn common(path: &str) -> Option<&str> {
     let common = path.strip_suffix(ALL)?;
     (common.ends_with('-') && common.contains("/.staged/")).then_some(common)
 }
 
-/// True if only the number follows in the path of this file.
+/// True if this is one of these files, or its receipt.
 pub(crate) fn is_like(path: &str, common: &str) -> bool {
-    let number = path.strip_prefix(common).unwrap_or_default();
-    !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
+    let path = receipts::plain(path);
+    let hex = |field| u64::from_str_radix(field, 16).ok();
+    let Some((task, end)) = common.strip_suffix(EARLIER).and_then(|it| it.rsplit_once('-')) else {
+        return path.strip_prefix(common).is_some_and(|number| number.parse::<u64>().is_ok());
+    };
+    let fields = path.strip_prefix(task).and_then(|it| it.strip_prefix('-')).unwrap_or_default();
+    let fields = Vec::from_iter(fields.split('-').map(hex));
+    matches!(fields[..], [generation @ Some(_), Some(_), Some(_)] if generation < hex(end))
 }
 
 #[cfg(test)]
@@ -63,5 +78,18 @@ mod tests {
         assert_eq!(super::common(&staged("part-0-5f-2-17")), None);
         assert_eq!(super::common("hdfs://h:1/out/part-00000-000001-*"), None);
         assert_eq!(all_like("out/.staged/part-0-5f-2-17"), None);
+    }
+
+    #[test]
+    fn earlier_generations_are_those_of_the_same_task_with_their_receipts() {
+        let staged = |name: &str| format!("hdfs://h:1/out/.staged/{name}");
+        let all = all_before(&staged("part-0-5f-0-0")).unwrap();
+        let is_earlier = |name: &str| is_like(&staged(name), common(&all).unwrap());
+        for own in ["part-0-5e-7-1", "part-0-9-1-2.pending", "receipt.part-0-9-1-2"] {
+            assert!(is_earlier(own), "{own}");
+        }
+        for other in ["part-0-5f-1-1", "part-0-100-1-1", "part-1-9-1-1", "part-0-0-9-1-1"] {
+            assert!(!is_earlier(other), "{other}");
+        }
     }
 }

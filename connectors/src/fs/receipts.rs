@@ -10,7 +10,6 @@
 
 use gear_core::effect::IoError;
 
-use super::capabilities;
 use super::local::damaged;
 
 /// How the name of a pending file ends.
@@ -18,10 +17,9 @@ const PENDING: &str = ".pending";
 /// How the name of a receipt begins.
 const RECEIPT: &str = "receipt.";
 
-/// The name under which to stage a file. On a server, a receipt would cost more requests than the
-/// file itself.
+/// The name under which to stage a file.
 pub(crate) fn pending(staged: String) -> String {
-    if capabilities(&staged).is_remote { staged } else { staged + PENDING }
+    staged + PENDING
 }
 
 /// The receipt of a file; `None` unless it is pending.

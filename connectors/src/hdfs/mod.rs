@@ -75,8 +75,8 @@ pub fn bytes_source<P: Into<String>>(patterns: impl IntoIterator<Item = P>) -> F
 /// has to stay reachable until an epoch has committed, unless you had stopped the job.
 ///
 /// After a crash, each task removes what it had written to `.staged` after its last epoch, as soon
-/// as it has committed the next one. These files stay there if the task had no file in `.staged` at
-/// its last epoch, or if its process ends again before the next one.
+/// as it has committed two more. If the task had no file there at its last epoch, or if its process
+/// ends again before, a later start removes them.
 ///
 /// # The folder
 /// - **Permissions.** If the folder does not exist, it gets the permissions of the folder above it.

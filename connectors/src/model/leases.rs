@@ -6,7 +6,7 @@ use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
 use super::{ModelDisk, missing};
 use crate::fs::stale_copies::Continued;
-use crate::fs::{io_error, leftovers};
+use crate::fs::{io_error, leftovers, receipts};
 
 /// The open files and their writers.
 #[derive(Clone, Debug)]
@@ -92,7 +92,8 @@ impl ModelDisk {
                 match leftovers::common(path) {
                     None => self.remove_one(path),
                     Some(common) => {
-                        let all = self.names.keys().filter(|it| leftovers::is_like(it, common));
+                        let all = self.names.keys().chain(&self.receipts);
+                        let all = all.filter(|it| leftovers::is_like(it, common));
                         let all: Vec<String> = all.cloned().collect();
                         all.iter().for_each(|path| self.remove_one(path));
                     }
@@ -106,6 +107,7 @@ impl ModelDisk {
     }
 
     fn remove_one(&mut self, path: &str) {
+        self.receipts.remove(path);
         let key = self.leases().key(path);
         self.leases().writers.remove(&key);
         if let Some(continued) = self.leases().continued.get_mut(&key.0) {
@@ -174,6 +176,10 @@ impl ModelDisk {
         let own = self.leases().writers.remove(&key);
         let Some(id) = self.names.get(from).copied() else {
             // Another process has published it, and its reader may have taken it since.
+            if let Some(receipt) = receipts::receipt_of(from) {
+                let is_done = self.receipts.contains(&receipt) || self.names.contains_key(to);
+                return if is_done { Ok(()) } else { Err(receipts::lost(from, &receipt)) };
+            }
             let is_done = own.is_none() || self.names.contains_key(to);
             return if is_done { Ok(()) } else { Err(missing(from)) };
         };
@@ -185,6 +191,7 @@ impl ModelDisk {
             return Err(io_error(to, "a file of this name exists", IoErrorKind::Other));
         }
         self.check_place(to)?;
+        self.receipts.extend(receipts::receipt_of(from));
         self.names.remove(from);
         self.names.insert(to.to_owned(), id);
         Ok(())

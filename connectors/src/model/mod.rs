@@ -260,6 +260,12 @@ impl ModelDisk {
         result
     }
 
+    /// True if a process has opened this file for reading.
+    #[must_use]
+    pub fn is_opened(&self, path: &str) -> bool {
+        self.opened.contains_key(path)
+    }
+
     /// Closes the files that are open for reading, as the end of their process does.
     pub fn close(&mut self) {
         self.opened.clear();

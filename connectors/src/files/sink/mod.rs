@@ -10,6 +10,7 @@ use std::time::Duration;
 use gear_core::api::Record;
 use gear_core::api::driver::Driver;
 use gear_core::api::sink::{SinkConnector, SinkTask};
+use gear_core::effect::IoRequest;
 
 use super::{ROLL_AFTER_DEFAULT, ROLL_BYTES_DEFAULT};
 use crate::faults::{Fault, Faults, NoFaults};
@@ -280,19 +281,24 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
         Some(self.names.folder.clone())
     }
 
-    /// Removes the receipts of a local folder. If that fails, they only take room.
+    /// Removes the receipts. If that fails, they only take room.
     fn clean_up(&self) {
-        if capabilities(&self.names.folder).is_remote {
+        let folder = self.names.staged_folder();
+        let system = fs::of(&folder);
+        if !system.capabilities().renames {
             return;
         }
-        let folder = self.names.staged_folder();
-        for entry in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
-            let path = format!("{folder}/{}", entry.file_name().display());
+        let found = system.files(None, drop).beside_blocking(&format!("{folder}/"));
+        // The job has ended, so nothing is retried.
+        let mut perform = system.performer(drop, Arc::new(true.into()));
+        for path in found.into_iter().flatten().map(|file| file.path) {
             if receipts::subject_of(&path).is_some() && self.names.parse_staged(&path).is_some() {
-                let _ = std::fs::remove_file(path);
+                let _ = perform(&IoRequest::Remove { path });
             }
         }
-        let _ = std::fs::remove_dir(folder);
+        if !system.capabilities().is_remote {
+            let _ = std::fs::remove_dir(folder);
+        }
     }
 
     /// A savepoint's sink state names files of another app. Only an app that writes to the same

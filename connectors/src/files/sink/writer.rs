@@ -348,6 +348,10 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         self.generation = before.max().unwrap_or(0).max(wall).max(self.generation);
         self.barrier = Some(cx.wall);
         for (index, state) in states {
+            if self.root.is_none() {
+                let first = state.names.staged(index, state.generation, Attempt(0), 0);
+                self.superseded.extend(leftovers::all_before(&first));
+            }
             for Closed { staged, visible, .. } in state.closed {
                 self.superseded.extend(receipts::receipt_of(&staged));
                 cx.io.submit(IoRequest::Publish { from: staged, to: visible });

@@ -14,7 +14,7 @@ use super::error::Fault;
 use super::location::Location;
 use crate::fs::local::{damaged, occupied, taken};
 use crate::fs::stale_copies::Continued;
-use crate::fs::{io_error, leftovers};
+use crate::fs::{io_error, leftovers, receipts};
 
 /// How many complete files are remembered, in some hundred bytes each. Publishing another one takes
 /// two calls more.
@@ -327,7 +327,7 @@ impl HdfsPerformer {
             let (own, other) = (source.path.as_str(), target.path.as_str());
             // In the usual case the first attempt succeeds without looking at the files.
             if closed.take() {
-                match hdfs.rename(own, other, false).await {
+                match rename_with_receipt(hdfs, own, other).await {
                     Err(fault) if fault.may_pass() => {
                         known.set(None);
                         return Err(fault);
@@ -433,6 +433,10 @@ async fn publish(
 ) -> Result<(), Failure> {
     if !hdfs.is_there(from).await? {
         // If another process has published it, its reader may have taken it since.
+        if let Some((path, url)) = receipts::receipt_of(from).zip(receipts::receipt_of(from_url)) {
+            let done = hdfs.is_there(&path).await? || hdfs.is_there(to).await?;
+            return if done { Ok(()) } else { Err(Failure::Final(receipts::lost(from_url, &url))) };
+        }
         let done = known.get().is_none() || hdfs.is_there(to).await?;
         return if done { Ok(()) } else { Err(Failure::Final(taken(from_url))) };
     }
@@ -445,7 +449,7 @@ async fn publish(
             return Err(Failure::Final(damaged(from_url, reason)));
         }
     }
-    let mut renamed = hdfs.rename(from, to, false).await;
+    let mut renamed = rename_with_receipt(hdfs, from, to).await;
     if matches!(renamed, Err(Fault::Missing)) {
         hdfs.make_parent(to).await?;
         renamed = hdfs.rename(from, to, false).await;
@@ -465,6 +469,17 @@ async fn publish(
             Err(fault.into())
         }
     }
+}
+
+/// Renames a staged file, after it has left the [receipt](receipts) of a pending one.
+async fn rename_with_receipt(hdfs: &Hdfs, from: &str, to: &str) -> Result<(), Fault> {
+    if let Some(receipt) = receipts::receipt_of(from) {
+        // A file that is lost must not get a receipt.
+        hdfs.stat(from).await?;
+        // An empty file needs no data node, and exists even if closing it fails.
+        let _ = hdfs.close(hdfs.create(&receipt, true).await?).await;
+    }
+    hdfs.rename(from, to, false).await
 }
 
 /// The fault of a call for a staged file that was there before. If it is missing, another process

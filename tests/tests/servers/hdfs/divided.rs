@@ -93,5 +93,7 @@ fn many_folders_get_each_committed_number_once_although_the_task_is_killed() {
     assert!(numbers.iter().copied().eq(0..3 * NUMBERS), "{numbers:?}");
     // What the first start has written after its last commit is removed in the background.
     let client = place.client();
-    wait_until(|| client.list_status(&place.path("out/.staged"), false).unwrap().is_empty());
+    // The receipts of the last epoch stay, because a start can repeat its commit.
+    let staged = || client.list_status(&place.path("out/.staged"), false).unwrap();
+    wait_until(|| staged().iter().all(|file| file.path.contains("/receipt.") && file.length == 0));
 }

@@ -279,6 +279,28 @@ fn a_writer_that_hangs_is_given_up_in_time_and_what_was_synced_is_there() {
 }
 
 #[test]
+fn a_committed_file_that_is_gone_is_told_from_one_that_its_reader_has_taken() {
+    let place = Place::new("receipts");
+    let (taken, lost) = (place.url(".staged/a.pending"), place.url(".staged/b.pending"));
+    let mut sink = performer();
+    for staged in [&taken, &lost] {
+        sink.perform(&write(staged, 0, b"x")).unwrap();
+        sink.perform(&write(staged, 1, b"")).unwrap();
+    }
+    sink.perform(&publish(&taken, &place.url("a"))).unwrap();
+    performer().perform(&remove(&place.url("a"))).unwrap();
+    performer().perform(&remove(&lost)).unwrap();
+    let receipt = place.url(".staged/receipt.b");
+    for mut sink in [sink, performer()] {
+        sink.perform(&publish(&taken, &place.url("a"))).unwrap();
+        let error = sink.perform(&publish(&lost, &place.url("b"))).unwrap_err();
+        assert!(error.path == lost && error.reason.contains(&receipt), "{error}");
+    }
+    performer().perform(&write(&receipt, 0, b"")).unwrap();
+    performer().perform(&publish(&lost, &place.url("b"))).unwrap();
+}
+
+#[test]
 fn files_of_an_earlier_start_are_removed_while_the_next_one_goes_on() {
     let place = Place::new("leftovers");
     let mut sink = performer();
