@@ -33,6 +33,11 @@ fn seeds_are_right() {
         assert!(fired(kind), "{} never fired: {:?}", kind.name(), all.fired);
     }
     assert!(WRITERS.iter().any(fired), "no writer failed: {:?}", all.fired);
+    assert!(
+        all.rare.contains_key("a damaged staged file was named and put back"),
+        "{:?}",
+        all.rare
+    );
     println!("{:?}\n{:?}", all.fired, all.rare);
 }
 

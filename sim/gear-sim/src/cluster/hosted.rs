@@ -370,6 +370,7 @@ impl World<'_> {
             self.timeline.push(self.now, &notice.text);
         }
         self.tells_of_defect(&notice.text);
+        self.restore_staged(&notice.text);
         self.app_told(self.processes[process].app(), &notice.text);
     }
 

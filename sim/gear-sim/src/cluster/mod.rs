@@ -35,6 +35,7 @@ mod services;
 mod setup;
 pub(crate) mod simulation;
 mod source_state;
+mod staged_damage;
 mod subject;
 mod swarm;
 mod tables;

@@ -13,7 +13,7 @@ const HANGS: u64 = 4_000_000_000;
 /// A request without an answer is repeated within this time, in nanoseconds.
 const AGAIN: u64 = 200_000_000;
 /// How many writers may be lost in a run. Each makes its task fail.
-const LOST_MAX: u64 = 2;
+pub(super) const LOST_MAX: u64 = 2;
 
 /// What happened to a request.
 pub(crate) enum Performed {
@@ -49,6 +49,11 @@ impl World<'_> {
             let reason = "its data nodes are gone".to_owned();
             let (path, kind) = ("model".to_owned(), IoErrorKind::Unavailable);
             return Performed::Answered(Err(IoError { path, reason, kind }));
+        }
+        if rates.writer_lost > 0
+            && let Some(error) = self.damage_staged(home, request)
+        {
+            return Performed::Answered(Err(error));
         }
         // Writes and syncs go through a pipeline of data nodes, so the driver never repeats them.
         let lost = !writes && self.random.io.permille(rates.name_node_lost_replies);

@@ -31,6 +31,7 @@ use super::fault::{FaultKind, Planned};
 use super::operator::Operator;
 use super::services::AppServices;
 use super::setup::{Rates, Setup};
+use super::staged_damage::StagedBackup;
 use super::subject::Work;
 use crate::oracle::commits::Progress;
 use crate::oracle::orders::Orders;
@@ -140,6 +141,7 @@ pub(crate) struct Simulation<B: Backend> {
     pub(crate) safe_mode_until: Time,
     /// How many writers to an HDFS were lost.
     pub(crate) writers_lost: u64,
+    pub(crate) staged_backup: Option<StagedBackup>,
     /// How many thousandths of the input are available.
     pub(crate) fed: u64,
     /// No planned faults happen: not yet, or no more.
@@ -205,6 +207,7 @@ impl<B: Backend> Simulation<B> {
             brokers_down_until: Time::ZERO,
             safe_mode_until: Time::ZERO,
             writers_lost: 0,
+            staged_backup: None,
             fed: 0,
             calm: work.is_narrated(),
             ambushes: 0,
