@@ -7,6 +7,7 @@ create TABLE FOLDER    creates a table of clicks in two partitions, with one row
 append TABLE           adds such a row
 meddle TABLE           adds a row with only a time, and expires all older snapshots
 drop TABLE COLUMN      drops a column
+delete TABLE [FILTER]  deletes rows
 remove TABLE           drops the table
 time TABLE rows|keys   prints the seconds of a scan, or of pyarrow's scan of the column `id`, and the rows
 """
@@ -99,6 +100,8 @@ def main(action: str, name: str, argument: str = "true") -> None:
         keys = lambda: pq.read_table(paths, columns=["id"], filesystem=table.io.fs_by_scheme("s3", "gear"))
         read = keys if argument == "keys" else lambda: table.scan().to_arrow()
         print(sorted(timeit.repeat(read, number=1, repeat=5))[2], len(read()))
+    elif action == "delete":
+        table.delete(argument)
     elif action == "remove":
         catalog.drop_table(name)
     elif action == "drop":

@@ -78,6 +78,9 @@ fn the_sink_passes_the_check_of_the_kit_beside_another_writer() {
     assert!(counts[0] <= 4 && counts[1] >= 10, "{counts:?}");
     python::<()>(services, &["append", "a.b.clicks"]);
     assert_eq!(read("n >= 0").len(), all.len());
+    let empty = || _ = python::<()>(services, &["delete", "a.b.clicks"]);
+    empty();
+    kit::check_changed_sink(writer, click, ours, async || empty());
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, Record)]

@@ -68,11 +68,19 @@ fn the_sink_and_the_source_pass_the_checks_of_the_kit() {
          ALTER TABLE read REPLICA IDENTITY FULL; CREATE PUBLICATION p FOR TABLE read;",
     );
     let database = shop.database();
-    kit::check_sink(
-        || database.append::<Numbered>("written").into_writer().unwrap(),
-        |n| Numbered { n },
-        async || shop.sql("TABLE written").lines().map(|it| it.parse().unwrap()).collect(),
-    );
+    let writer = || database.append::<Numbered>("written").into_writer().unwrap();
+    let written =
+        async || shop.sql("TABLE written").lines().map(|it| it.parse().unwrap()).collect();
+    kit::check_sink(writer, |n| Numbered { n }, written);
+    for removal in ["TRUNCATE written", "DROP TABLE written; CREATE TABLE written (n bigint)"] {
+        shop.sql("TRUNCATE written");
+        kit::check_changed_sink(
+            writer,
+            |n| Numbered { n },
+            written,
+            async || _ = shop.sql(removal),
+        );
+    }
     let changes = || database.changes("p").table("read", |it: Change<Numbered>, _| it.row().n);
     kit::check_source(
         || changes().slot("kit").into_reader().unwrap(),

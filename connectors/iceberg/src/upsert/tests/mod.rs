@@ -104,6 +104,21 @@ fn the_last_change_of_a_key_counts_also_if_it_repeats_an_insert_or_changes_the_k
 }
 
 #[test]
+fn a_batch_that_a_release_has_staged_is_delivered() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released/1bc25d99");
+    let read = |part| std::fs::read(format!("{folder}/upserts.{part}")).unwrap();
+    let (writer, lake) = (items(), Lake::new(&items().target));
+    deliver(&lake, &writer, &inserts(1..4, "old"));
+    let mark = &Mark { writer: "released".into(), batch: 1 };
+    let sealed = Sealed { mark, uuid: Some("u"), layout: &read("layout"), staged: &read("batch") };
+    wait(writer.target.deliver_to(&lake, sealed, None)).unwrap();
+    assert_eq!(
+        lake.lines(),
+        [r#"{name: "changed", id: 1}"#, r#"{name: "moved", id: -7}"#, r#"{name: "new", id: 4}"#]
+    );
+}
+
+#[test]
 fn a_value_that_does_not_fit_deletes_its_key_and_an_old_row_needs_only_its_key() {
     let writer =
         table(&["id"]).column("name", "decimal(5, 2)").apply::<Item>().into_writer().unwrap();
