@@ -15,8 +15,8 @@ pub(crate) async fn append(
     let Delivery { table, mark, files, staged, .. } = *delivery;
     let name = mark.new_name();
     let stored = files.store(staged, &format!("{}/{name}", table.folder("data"))).await?;
-    let (format, prefix) =
-        (Format::new(table, &files.partitions), format!("{}/{name}", table.folder("metadata")));
+    let format = Format::new(table, table.default_spec_id, &files.partitions);
+    let prefix = format!("{}/{name}", table.folder("metadata"));
     let (content, new) = format.of_files(format!("{prefix}{}", format.ending()), &stored);
     storage::create(new.manifest_path.clone(), content).await?;
     let added = Counts {

@@ -119,6 +119,7 @@ pub(crate) struct Counts {
     pub(crate) bytes: i64,
     pub(crate) delete_files: i64,
     pub(crate) positions: i64,
+    pub(crate) equalities: i64,
 }
 
 /// Commits what `propose` makes of the present table, and asks it again after each conflict. False
@@ -178,7 +179,7 @@ fn summary(table: &Metadata, proposal: &Proposal) -> BTreeMap<String, String> {
         ("files-size", "removed", added.bytes, removed.bytes),
         ("delete-files", "removed", added.delete_files, removed.delete_files),
         ("position-deletes", "removed", added.positions, removed.positions),
-        ("equality-deletes", "removed", 0, 0),
+        ("equality-deletes", "removed", added.equalities, removed.equalities),
     ] {
         let changes = [("added", more), (gone, fewer)].into_iter().filter(|it| it.1 != 0);
         summary.extend(changes.map(|(how, count)| (format!("{how}-{what}"), count.to_string())));

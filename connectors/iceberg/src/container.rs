@@ -1,8 +1,9 @@
 //! Avro's container files. The crate `apache-avro` writes a schema from what it has parsed, and
 //! so loses attributes by which Iceberg's readers find fields and maps.
 
-use std::io::Read as _;
+use std::io::{Cursor, Read as _};
 
+use flate2::Crc;
 use gear_connectors::formats::avro::Schema;
 use gear_connectors::internal::avro;
 use gear_connectors::internal::avro::{put_bytes, put_long, take_bytes, take_long};
@@ -44,14 +45,10 @@ pub(crate) fn write<T>(
     file
 }
 
-/// As [`write()`], for values whose type has the fields of the schema.
-pub(crate) fn serialize(
-    schema: &Value,
-    header: &[(&str, String)],
-    values: &[impl Serialize],
-) -> Vec<u8> {
+/// Encodes values whose type has the fields of a schema, for [`write()`].
+pub(crate) fn encoder<T: Serialize>(schema: &Value) -> impl Fn(&T, &mut Vec<u8>) + use<T> {
     let parsed = Schema::parse(&schema.to_string()).expect("the specification has this schema");
-    write(schema, header, values, |value, out| avro::encode(parsed.plan(), value, out))
+    move |value, out| avro::encode(parsed.plan(), value, out)
 }
 
 /// The parts of a file.
@@ -77,9 +74,10 @@ pub(crate) fn blocks(file: &[u8]) -> Option<Container<'_>> {
     Some(Container { schema, codec, blocks })
 }
 
-/// All values of a file.
+/// All values of a file. Dates, times and decimals come as the numbers and bytes that are stored.
 pub(crate) fn read<T: DeserializeOwned>(file: &[u8]) -> Result<Vec<T>, String> {
     let Container { schema, codec, blocks } = blocks(file).ok_or_else(malformed)?;
+    let schema = schema.replace(r#""logicalType""#, r#""ignored""#);
     // A block is like an array, without its end.
     let array = format!(r#"{{"type": "array", "items": {schema}}}"#);
     let schema = Schema::parse(&array).map_err(|error| error.to_string())?;
@@ -91,7 +89,8 @@ pub(crate) fn read<T: DeserializeOwned>(file: &[u8]) -> Result<Vec<T>, String> {
             b"zstandard" => {
                 Box::new(ruzstd::decoding::StreamingDecoder::new(block).map_err(|_| malformed())?)
             }
-            _ => return Err("its compression is neither deflate nor zstd".into()),
+            b"snappy" => Box::new(Cursor::new(unsnap(block).ok_or_else(malformed)?)),
+            _ => return Err("its compression is not deflate, snappy or zstd".into()),
         };
         let mut array = Vec::new();
         put_long(count, &mut array);
@@ -102,6 +101,15 @@ pub(crate) fn read<T: DeserializeOwned>(file: &[u8]) -> Result<Vec<T>, String> {
         );
     }
     Ok(values)
+}
+
+/// Expands a block of Snappy, which ends with the CRC32 of its content.
+fn unsnap(block: &[u8]) -> Option<Vec<u8>> {
+    let (packed, checksum) = block.split_last_chunk()?;
+    snap::raw::decompress_len(packed).ok().filter(|len| *len as u64 <= BLOCK_BYTES_MAX)?;
+    let (bytes, mut crc) = (snap::raw::Decoder::new().decompress_vec(packed).ok()?, Crc::new());
+    crc.update(&bytes);
+    (crc.sum().to_be_bytes() == *checksum).then_some(bytes)
 }
 
 /// Takes the schema and the name of the compression.

@@ -19,6 +19,8 @@ const PARTITIONS_MAX: usize = 10_000;
 /// The files that are made before they are uploaded side by side.
 const FILES_AT_ONCE: usize = 16;
 
+type RowsByPartition<'a> = BTreeMap<Vec<Part<'a>>, Vec<&'a [u8]>>;
+
 /// How rows of a type become files of a table.
 pub(crate) struct Files {
     /// Its fields have the names of their columns.
@@ -63,16 +65,11 @@ impl Files {
     /// Stores the rows of a batch in files whose URLs begin with `prefix`.
     pub(crate) async fn store<'a>(
         &self,
-        staged: &'a [u8],
+        mut staged: &'a [u8],
         prefix: &str,
     ) -> Result<Vec<DataFile<'a>>, Failure> {
-        let groups = self.split(staged).ok_or_else(staged::damaged)?;
-        if groups.len() > PARTITIONS_MAX {
-            return Err(Failure::stop(format_args!(
-                "one batch has rows of more than {PARTITIONS_MAX} partitions; give the table fewer \
-                 partitions, and start the job again"
-            )));
-        }
+        let next = || (!staged.is_empty()).then(|| Some(staged::take(&mut staged)?.1));
+        let groups = self.split(std::iter::from_fn(next))?;
         let (mut files, mut uploads) = (Vec::new(), Vec::new());
         for (partition, rows) in groups {
             let url = format!("{prefix}-{}.parquet", files.len());
@@ -90,22 +87,30 @@ impl Files {
         Ok(files)
     }
 
-    /// The rows of each partition. It ends early if there are too many partitions.
-    fn split<'a>(&self, mut staged: &'a [u8]) -> Option<BTreeMap<Vec<Part<'a>>, Vec<&'a [u8]>>> {
-        let Typed::Record(_, fields) = &self.typed else { return None };
-        let (mut groups, mut key) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
-        while !staged.is_empty() && groups.len() <= PARTITIONS_MAX {
-            let (_, row) = staged::take(&mut staged)?;
+    /// The rows of each partition, in their order. `None` stands for a damaged row.
+    pub(crate) fn split<'a>(
+        &self,
+        rows: impl Iterator<Item = Option<&'a [u8]>>,
+    ) -> Result<RowsByPartition<'a>, Failure> {
+        let (mut groups, mut key) = (RowsByPartition::new(), Vec::new());
+        for row in rows {
+            let row = row.ok_or_else(staged::damaged)?;
             key.clear();
             for partition in &self.partitions {
-                key.push(partition.of(fields, row)?);
+                key.push(partition.of(self.typed.fields(), row).ok_or_else(staged::damaged)?);
             }
             match groups.get_mut(&key) {
                 Some(rows) => rows.push(row),
                 None => _ = groups.insert(key.clone(), vec![row]),
             }
+            if groups.len() > PARTITIONS_MAX {
+                return Err(Failure::stop(format_args!(
+                    "one batch has rows of more than {PARTITIONS_MAX} partitions; give the table \
+                     fewer partitions, and start the job again"
+                )));
+            }
         }
-        Some(groups)
+        Ok(groups)
     }
 }
 

@@ -1,17 +1,19 @@
-//! An entry of a manifest, with all that a table of format 2 without partitions and without
-//! equality deletes has there. So the entries of other programs can move to a new manifest.
+//! An entry of a manifest, with all that a table of format 2 has there. So the entries of other
+//! programs can move to a new manifest.
 
 use serde::{Deserialize, Serialize};
 
 use super::data::Column;
+use super::partition::PartitionTuple;
 
 /// The status of a file: an earlier snapshot has added it, or this one adds or removes it.
 pub(crate) const EXISTING: i64 = 0;
 pub(crate) const ADDED: i64 = 1;
 pub(crate) const DELETED: i64 = 2;
-/// The content of a file, and of its manifest.
+/// The content of a file.
 pub(crate) const DATA: i32 = 0;
 pub(crate) const POSITION_DELETES: i32 = 1;
+pub(crate) const EQUALITY_DELETES: i32 = 2;
 /// The ids of the columns of position deletes.
 pub(crate) const PATH_ID: i32 = 2_147_483_546;
 pub(crate) const POSITION_ID: i32 = 2_147_483_545;
@@ -34,9 +36,6 @@ struct OfColumn<T> {
 
 type ByColumn<T> = Option<Vec<OfColumn<T>>>;
 
-#[derive(Clone, Debug, Default, Serialize)]
-struct Unpartitioned {}
-
 /// A data file or a delete file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ContentFile {
@@ -44,8 +43,7 @@ pub(crate) struct ContentFile {
     pub(crate) content: i32,
     pub(crate) file_path: String,
     pub(crate) file_format: String,
-    #[serde(skip_deserializing)]
-    partition: Unpartitioned,
+    pub(crate) partition: PartitionTuple,
     pub(crate) record_count: i64,
     pub(crate) file_size_in_bytes: i64,
     value_counts: ByColumn<i64>,
@@ -56,6 +54,7 @@ pub(crate) struct ContentFile {
     nan_value_counts: ByColumn<i64>,
     key_metadata: Option<Vec<u8>>,
     split_offsets: Option<Vec<i64>>,
+    equality_ids: Option<Vec<i32>>,
     sort_order_id: Option<i32>,
     referenced_data_file: Option<String>,
 }
@@ -90,6 +89,15 @@ impl ContentFile {
             referenced_data_file: Some(data_file.to_owned()),
             ..Self::of_data(url, rows, bytes, &[path])
         }
+    }
+
+    pub(crate) fn in_partition(self, partition: &PartitionTuple) -> Self {
+        Self { partition: partition.clone(), ..self }
+    }
+
+    /// What all files of one manifest have in common: their spec, and whether they are deletes.
+    pub(crate) fn manifest_kind(&self) -> (i32, i32) {
+        (self.partition.spec, (self.content != DATA).into())
     }
 
     pub(crate) fn bounds(&self, column: i32) -> Option<[&[u8]; 2]> {

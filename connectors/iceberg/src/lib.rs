@@ -217,7 +217,7 @@ impl Table {
     where
         for<'a> T::View<'a>: Serialize + Deserialize<'a>,
     {
-        sink(TableWriter::new(Target::new(self, Typed::of::<T::View<'static>>())))
+        sink(TableWriter::new(Target::new(self, Typed::written::<T>())))
     }
 
     /// The fields that identify a row, for [`Self::upsert`] and [`Self::apply`]. They are integers,

@@ -1,7 +1,7 @@
 //! Manifests, which list data files, and the list of a snapshot's manifests, as in format 2 of
 //! Iceberg's specification. Most readers find fields by their ids, but some by their names.
 
-use gear_connectors::internal::avro::{put_bytes, put_long};
+use gear_connectors::internal::avro::{Typed, put_bytes, put_long};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -9,7 +9,7 @@ use super::container;
 use super::data::{Column, DataFile};
 use super::entry::{ADDED, DATA, DELETED, EXISTING, Entry};
 use super::metadata::Metadata;
-use super::partition::Partition;
+use super::partition::{Part, Partition};
 use super::scalar::Scalar;
 
 fn record(name: &str, fields: impl IntoIterator<Item = Value>) -> Value {
@@ -47,7 +47,7 @@ fn put_array<T>(items: Option<&[T]>, out: &mut Vec<u8>, put: impl Fn(&T, &mut Ve
     });
 }
 
-/// How manifests are written for a table's present partitions.
+/// How manifests are written for one partition spec of a table.
 pub(crate) struct Format<'a> {
     partitions: &'a [Partition],
     spec: i32,
@@ -88,21 +88,16 @@ fn entry_schema(
 }
 
 impl<'a> Format<'a> {
-    pub(crate) fn new(table: &Metadata, partitions: &'a [Partition]) -> Self {
+    pub(crate) fn new(table: &Metadata, spec: i32, partitions: &'a [Partition]) -> Self {
         let header = [
             ("schema", table.schema().to_string()),
             ("schema-id", table.current_schema_id.to_string()),
-            ("partition-spec", table.spec().to_string()),
-            ("partition-spec-id", table.default_spec_id.to_string()),
+            ("partition-spec", table.spec_of(spec).to_string()),
+            ("partition-spec-id", spec.to_string()),
             ("format-version", "2".into()),
             ("content", "data".into()),
         ];
-        Self {
-            partitions,
-            spec: table.default_spec_id,
-            schema: entry_schema(partitions, Partition::avro, &[]),
-            header,
-        }
+        Self { partitions, spec, schema: entry_schema(partitions, Partition::avro, &[]), header }
     }
 
     /// Ends the names of the manifests whose entries are encoded in this way, and of no others.
@@ -120,14 +115,8 @@ impl<'a> Format<'a> {
         let content = container::write(&self.schema, &self.header, files, |file, out| {
             self.put_file(file, out);
         });
-        let summary = |(index, partition): (usize, &Partition)| {
-            let parts = || files.iter().map(|file| file.partition[index]);
-            Summary {
-                contains_null: parts().any(|part| part.is_none()),
-                contains_nan: Some(false),
-                lower_bound: parts().flatten().min().map(|it| it.bound(&partition.typed)),
-                upper_bound: parts().flatten().max().map(|it| it.bound(&partition.typed)),
-            }
+        let summary = |(index, it): (usize, &Partition)| {
+            Summary::of(it, files.iter().map(|file| file.partition[index]))
         };
         let listed = Listed {
             added_files_count: files.len() as i64,
@@ -191,7 +180,7 @@ impl<'a> Format<'a> {
         Some((content, listed))
     }
 
-    /// The manifest of a table without partitions that has these entries, all of one content.
+    /// The manifest that has these entries, all of one content.
     pub(crate) fn of_entries(
         &self,
         url: String,
@@ -199,26 +188,35 @@ impl<'a> Format<'a> {
         entries: &[Entry],
     ) -> (Vec<u8>, Listed) {
         let offsets = json!({"type": "array", "element-id": 133, "items": "long"});
+        let ids = json!({"type": "array", "element-id": 136, "items": "int"});
         let more = [
             by_column(108, "column_sizes", 117, "long"),
             by_column(137, "nan_value_counts", 138, "long"),
             optional(131, "key_metadata", "bytes"),
             optional(132, "split_offsets", offsets),
+            optional(135, "equality_ids", ids),
             optional(140, "sort_order_id", "int"),
             optional(143, "referenced_data_file", "string"),
         ];
         let mut header = self.header.clone();
         let [.., (_, kind)] = &mut header;
         *kind = if content == DATA { "data" } else { "deletes" }.into();
-        let bytes =
-            container::serialize(&entry_schema(&[], Partition::avro, &more), &header, entries);
+        let encode = container::encoder(&entry_schema(&[], Partition::avro, &more));
+        let schema = entry_schema(self.partitions, Partition::avro, &more);
+        let bytes = container::write(&schema, &header, entries, |entry, out| {
+            encode(entry, out);
+            let rest = behind_partition(out).expect("the entry was just encoded").len();
+            let rest = out.split_off(out.len() - rest);
+            self.put_partition(|index, it| entry.data_file.partition.get(index, &it.typed), out);
+            out.extend(rest);
+        });
+        let summary = |(index, it): (usize, &Partition)| {
+            Summary::of(it, entries.iter().map(|own| own.data_file.partition.get(index, &it.typed)))
+        };
         let with = |status| entries.iter().filter(move |it| it.status == status);
         let rows = |status| with(status).map(|it| it.data_file.record_count).sum();
         let sequences = with(EXISTING).filter_map(|it| it.sequence_number);
         let listed = Listed {
-            manifest_path: url,
-            manifest_length: bytes.len() as i64,
-            partition_spec_id: self.spec,
             content,
             min_sequence_number: sequences.min().unwrap_or(i64::MAX),
             added_files_count: with(ADDED).count() as i64,
@@ -227,8 +225,7 @@ impl<'a> Format<'a> {
             added_rows_count: rows(ADDED),
             existing_rows_count: rows(EXISTING),
             deleted_rows_count: rows(DELETED),
-            partitions: Some(Vec::new()),
-            ..Listed::default()
+            ..self.listed(url, &bytes, summary)
         };
         (bytes, listed)
     }
@@ -248,14 +245,18 @@ impl<'a> Format<'a> {
         }
     }
 
+    fn put_partition<'p>(&self, part: impl Fn(usize, &Partition) -> Part<'p>, out: &mut Vec<u8>) {
+        for (index, partition) in self.partitions.iter().enumerate() {
+            put_optional(part(index, partition), out, |it, out| it.put(&partition.typed, out));
+        }
+    }
+
     fn put_file(&self, file: &DataFile<'_>, out: &mut Vec<u8>) {
         put_inheriting(out);
         put_long(DATA.into(), out);
         put_bytes(file.url.as_bytes(), out);
         put_bytes(b"PARQUET", out);
-        for (partition, part) in self.partitions.iter().zip(&file.partition) {
-            put_optional(*part, out, |it, out| it.put(&partition.typed, out));
-        }
+        self.put_partition(|index, _| file.partition[index], out);
         put_long(file.rows, out);
         put_long(file.bytes, out);
         for is_nulls in [false, true] {
@@ -273,6 +274,15 @@ impl<'a> Format<'a> {
             });
         }
     }
+}
+
+/// The fields that follow the partition, in an entry whose partition has no values.
+fn behind_partition(mut entry: &[u8]) -> Option<&[u8]> {
+    use Typed::{Int, Long, Optional, Text};
+
+    let inherited = &Optional(Long.into());
+    let before = [&Int, inherited, inherited, inherited, &Int, &Text, &Text];
+    before.iter().try_for_each(|typed| typed.skip(&mut entry)).map(|()| entry)
 }
 
 /// Begins the entry of a new file: its snapshot and its two sequence numbers are null.
@@ -316,6 +326,17 @@ struct Summary {
     upper_bound: Option<Vec<u8>>,
 }
 
+impl Summary {
+    fn of<'p>(field: &Partition, parts: impl Iterator<Item = Part<'p>> + Clone) -> Self {
+        Self {
+            contains_null: parts.clone().any(|part| part.is_none()),
+            contains_nan: Some(false),
+            lower_bound: parts.clone().flatten().min().map(|it| it.bound(&field.typed)),
+            upper_bound: parts.flatten().max().map(|it| it.bound(&field.typed)),
+        }
+    }
+}
+
 impl Listed {
     /// The entry of a new manifest in the list of this snapshot.
     pub(crate) fn added_by(&self, added_snapshot_id: i64, sequence_number: i64) -> Self {
@@ -350,5 +371,6 @@ pub(crate) fn list(header: &[(&str, String)], manifests: &[Listed]) -> Vec<u8> {
         optional(507, "partitions", summaries),
         optional(519, "key_metadata", "bytes"),
     ];
-    container::serialize(&record("manifest_file", entry), header, manifests)
+    let schema = record("manifest_file", entry);
+    container::write(&schema, header, manifests, container::encoder(&schema))
 }

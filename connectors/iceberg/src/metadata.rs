@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::partition::Partition;
 use super::schema::Type;
 
 #[derive(Debug, Deserialize)]
@@ -75,8 +76,19 @@ impl Metadata {
 
     /// The fields of the partitions that new files get.
     pub(crate) fn spec(&self) -> &Value {
-        let found = self.partition_specs.iter().find(|it| it["spec-id"] == self.default_spec_id);
+        self.spec_of(self.default_spec_id)
+    }
+
+    pub(crate) fn spec_of(&self, id: i32) -> &Value {
+        let found = self.partition_specs.iter().find(|it| it["spec-id"] == id);
         found.map_or(&Value::Null, |spec| &spec["fields"])
+    }
+
+    /// The fields of a spec. An earlier one can be of a column that was dropped since.
+    pub(crate) fn partitions_of(&self, spec: i32) -> Result<Vec<Partition>, String> {
+        let schemas = [self.schema()].into_iter().chain(self.schemas.iter().rev());
+        let columns = schemas.flat_map(|it| Vec::deserialize(&it["fields"]).unwrap_or_default());
+        Partition::all(self.spec_of(spec), &Vec::from_iter(columns), &[])
     }
 
     /// The present snapshot.

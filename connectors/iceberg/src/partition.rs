@@ -1,7 +1,11 @@
 //! The partition of a row.
 
+use std::fmt;
+
 use gear_connectors::internal::avro::Typed;
-use serde::Deserialize;
+use serde::de::{IgnoredAny, MapAccess, Visitor};
+use serde::ser::SerializeStruct as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
 
 use super::scalar::Scalar;
@@ -10,6 +14,86 @@ use super::transform::Transform;
 
 /// A value of a partition. `None` is null.
 pub(crate) type Part<'a> = Option<Scalar<'a>>;
+
+/// The partition of a stored file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PartitionTuple {
+    /// The id of its spec, which is that of its manifest.
+    pub(crate) spec: i32,
+    values: Vec<Option<StoredValue>>,
+}
+
+/// A [`Scalar`] without its type.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum StoredValue {
+    Number(i64),
+    Bytes(Vec<u8>),
+}
+
+impl PartitionTuple {
+    pub(crate) fn new(spec: i32, parts: &[Part<'_>]) -> Self {
+        let stored = |scalar: Scalar<'_>| match scalar {
+            Scalar::Number(number) => StoredValue::Number(number),
+            Scalar::Decimal(digits) => StoredValue::Bytes(digits.to_be_bytes().into()),
+            Scalar::Bytes(bytes) => StoredValue::Bytes(bytes.into()),
+        };
+        Self { spec, values: parts.iter().map(|part| part.map(stored)).collect() }
+    }
+
+    /// The value of the field with this index and this type.
+    pub(crate) fn get(&self, index: usize, typed: &Typed) -> Part<'_> {
+        Some(match self.values.get(index)?.as_ref()? {
+            StoredValue::Number(number) => Scalar::Number(*number),
+            StoredValue::Bytes(bytes) => Scalar::of_bound(typed, bytes),
+        })
+    }
+
+    /// False if an equality delete of this partition cannot apply to a file of the other one.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        self == other || self.values.iter().all(Option::is_none)
+    }
+}
+
+/// Only the manifest knows the types of the values, so it inserts them.
+impl Serialize for PartitionTuple {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_struct("PartitionTuple", 0)?.end()
+    }
+}
+
+impl<'de> Deserialize<'de> for PartitionTuple {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_any(Self::default())
+    }
+}
+
+impl<'de> Visitor<'de> for PartitionTuple {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the values of a partition")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Self, A::Error> {
+        #[derive(Deserialize)]
+        #[serde(untagged)]
+        enum Plain<'a> {
+            Boolean(bool),
+            Number(i64),
+            Float(f64),
+            Bytes(&'a [u8]),
+        }
+        while let Some((IgnoredAny, value)) = fields.next_entry::<_, Option<Plain<'_>>>()? {
+            self.values.push(value.map(|value| match value {
+                Plain::Boolean(is_true) => StoredValue::Number(is_true.into()),
+                Plain::Number(number) => StoredValue::Number(number),
+                Plain::Float(number) => StoredValue::Bytes(number.to_le_bytes().into()),
+                Plain::Bytes(bytes) => StoredValue::Bytes(bytes.into()),
+            }));
+        }
+        Ok(self)
+    }
+}
 
 /// A field of a table's partitions.
 #[derive(Debug)]

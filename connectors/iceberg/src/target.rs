@@ -106,7 +106,7 @@ impl Target {
         }
         Key::new(&table, &files.typed, &key).map_err(Failure::stop)?;
         let mut listing = Listing::default();
-        listing.update(&table, &super::commit::manifests(&table).await?).await?;
+        listing.update(&super::commit::manifests(&table).await?).await?;
         self.warn_of_omitted_columns(&files);
         let (memory, name) = (&mut *self.memory(), &self.table.name);
         if uuid.is_none() && listing.has_rows() {

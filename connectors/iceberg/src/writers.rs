@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::staged::{self, Action};
 use super::target::Target;
-use super::upsert::{HAS_PARTITIONS, Key};
+use super::upsert::Key;
 
 /// Sorting takes about this much memory for each entry of an upsert. Shorter entries are padded,
 /// because the kit limits a batch by its bytes, and expects a delivery to need as many again.
@@ -155,8 +155,6 @@ impl<In: Record> UpsertWriter<In> {
         if target.table.key.is_empty() {
             target.typed =
                 Err("name the fields that identify a row, as in `.key([\"id\"])`".into());
-        } else if !target.table.partitions.is_empty() {
-            target.typed = Err(HAS_PARTITIONS.into());
         }
         let key =
             |it: &Typed| it.projection(&Key::fields(it, &target.table.key).unwrap_or_default());

@@ -16,6 +16,9 @@ use crate::schema::Type;
 use crate::staged::{self, Action};
 use crate::target::Delivery;
 
+/// Rows seldom have more than this many times the bytes of their file.
+const EXPANSION: f64 = 16.0;
+
 /// Does one compaction, if one is due. It gives up if another program changes one of its files.
 pub(crate) async fn compact(
     catalog: &impl Transactions,
@@ -24,16 +27,24 @@ pub(crate) async fn compact(
     listing: &mut Listing,
 ) -> Result<(), Failure> {
     let table = catalog.load(Some(&delivery.table.table_uuid)).await?;
-    listing.update(&table, &manifests(&table).await?).await?;
+    listing.update(&manifests(&table).await?).await?;
     let (snapshot, sizes) = (listing.snapshot(), Sizes::within(delivery.memory));
     let inputs = snapshot.to_compact(table.last_sequence_number, sizes.file);
     if inputs.is_empty() {
         return Ok(());
     }
-    let added = rewrite(&table, key, &inputs, new_prefix(&table, delivery.mark), sizes).await?;
+    let added = sizes.write_each(
+        inputs.chunk_by(|one, other| one.data.partition == other.data.partition),
+        |files| {
+            files.iter().map(|it| it.data.file_size_in_bytes as f64 * EXPANSION).sum::<f64>()
+                as usize
+        },
+        async |files| rewrite(&table, key, files, new_prefix(&table, delivery.mark), sizes).await,
+    );
+    let added = added.await?;
     let edit = Edit { added, removed: inputs.iter().flat_map(|it| it.paths()).collect() };
     let propose = async |attempt: &Attempt| {
-        listing.update(&attempt.table, &attempt.manifests).await?;
+        listing.update(&attempt.manifests).await?;
         if !listing.snapshot().has_unchanged(&edit.removed) {
             return Ok(None);
         }
@@ -42,8 +53,8 @@ pub(crate) async fn compact(
     commit(catalog, &table, None, propose).await.map(drop)
 }
 
-/// Stores the live rows of some files with all columns of the table, also those that the job does
-/// not know. Each row group is sorted by itself.
+/// Stores the live rows of some files of one partition with all columns of the table, also those
+/// that the job does not know. Each row group is sorted by itself.
 async fn rewrite(
     table: &Metadata,
     key: &Key,
@@ -92,5 +103,5 @@ async fn rewrite(
         }
     }
     flush(&buffer).await?;
-    writer.finish().await
+    writer.finish(&inputs[0].data.partition).await
 }

@@ -56,14 +56,16 @@ pub(super) async fn read_shared<'a>(
     Ok(all)
 }
 
+/// Readers apply a delete file only in its own partition and spec, so it gets those of `data`.
 pub(super) async fn write(
     url: String,
-    data_file: &str,
+    data: &ContentFile,
     positions: &[i64],
 ) -> Result<ContentFile, Failure> {
+    let data_file = &data.file_path;
     let bytes = encode(data_file, positions).map_err(Failure::stop)?;
     let file = ContentFile::of_deletes(url.clone(), positions.len() as i64, bytes.len(), data_file);
-    storage::create(url, bytes).await.map(|()| file)
+    storage::create(url, bytes).await.map(|()| file.in_partition(&data.partition))
 }
 
 /// It writes columns: as staged rows, each position would need a copy of the path.

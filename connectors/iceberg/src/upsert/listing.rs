@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gear_connectors::kit::Failure;
 
+use super::FILES_AT_ONCE;
 use super::plan::{Edit, Manifest, Snapshot, counts};
-use super::{FILES_AT_ONCE, HAS_PARTITIONS};
 use crate::commit::{Attempt, Proposal};
-use crate::entry::{ADDED, DATA, DELETED, EXISTING, Entry, POSITION_DELETES};
+use crate::entry::{ADDED, DATA, DELETED, EQUALITY_DELETES, EXISTING, Entry};
 use crate::manifest::{Format, Listed};
-use crate::metadata::Metadata;
 use crate::{container, storage};
 
 /// The entries of a new manifest. Removing one file rewrites all of them.
@@ -27,18 +26,10 @@ pub(crate) struct Listing {
 
 impl Listing {
     /// Reads the manifests of a list, and refuses a table whose rows the sink cannot replace.
-    pub(crate) async fn update(
-        &mut self,
-        table: &Metadata,
-        list: &[Listed],
-    ) -> Result<(), Failure> {
+    pub(crate) async fn update(&mut self, list: &[Listed]) -> Result<(), Failure> {
         let files = |it: &Listed| it.added_files_count.saturating_add(it.existing_files_count);
         let live = || list.iter().filter(|it| files(it) > 0);
-        if !table.spec()[0].is_null()
-            || live().any(|it| it.partition_spec_id != table.default_spec_id)
-        {
-            return Err(Failure::stop(HAS_PARTITIONS));
-        } else if live().map(files).fold(0, i64::saturating_add) > FILES_MAX {
+        if live().map(files).fold(0, i64::saturating_add) > FILES_MAX {
             return Err(Failure::stop(format_args!(
                 "the table has more than {FILES_MAX} files; compact it with another engine"
             )));
@@ -53,6 +44,34 @@ impl Listing {
             }
         });
         self.manifests = stream::iter(reads).buffered(FILES_AT_ONCE).try_collect().await?;
+        self.check_files()
+    }
+
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.manifests.iter().flat_map(|it| &it.entries)
+    }
+
+    fn check_files(&self) -> Result<(), Failure> {
+        for Entry { data_file: file, sequence_number, .. } in self.entries() {
+            let is_hit = |it: &Entry| {
+                it.data_file.content == DATA
+                    && it.sequence_number < *sequence_number
+                    && file.partition.covers(&it.data_file.partition)
+            };
+            let wrong = match file.content {
+                EQUALITY_DELETES if self.entries().any(is_hit) => "equality deletes",
+                // A rewrite of all rows leaves the last of them behind.
+                EQUALITY_DELETES => continue,
+                _ if file.file_format.eq_ignore_ascii_case("parquet") => continue,
+                _ => "files that are not Parquet",
+            };
+            return Err(Failure::stop(format_args!(
+                "the table has {wrong}, such as {}; stop the program that writes them, and rewrite \
+                 the table's files, for example with Spark's `rewrite_data_files` and its option \
+                 `rewrite-all`",
+                file.file_path
+            )));
+        }
         Ok(())
     }
 
@@ -73,17 +92,19 @@ impl Listing {
     ) -> Result<Proposal, Failure> {
         let Attempt { ref table, id, sequence, .. } = *attempt;
         let (mut manifests, mut entries) = edit.apply(&self.manifests, id);
-        entries.sort_by_key(|it| it.data_file.content);
-        let (format, folder) = (Format::new(table, &[]), table.folder("metadata"));
-        let kinds = entries.chunk_by(|one, other| one.data_file.content == other.data_file.content);
+        let kind = |it: &Entry| it.data_file.manifest_kind();
+        entries.sort_by_cached_key(|it| (kind(it), it.data_file.partition.clone()));
+        let kinds = entries.chunk_by(|one, other| kind(one) == kind(other));
         let writes = kinds.flat_map(|it| it.chunks(ENTRIES_MAX)).map(|entries| {
-            let url = format!("{folder}/gear-{id}-m{}.avro", manifests.len());
+            let url = format!("{}/gear-{id}-m{}.avro", table.folder("metadata"), manifests.len());
+            let (spec, content) = kind(&entries[0]);
+            let partitions = table.partitions_of(spec).map_err(Failure::stop)?;
             let (bytes, listed) =
-                format.of_entries(url.clone(), entries[0].data_file.content, entries);
+                Format::new(table, spec, &partitions).of_entries(url.clone(), content, entries);
             manifests.push(listed.added_by(id, sequence));
-            storage::create(url, bytes)
+            Ok(storage::create(url, bytes))
         });
-        stream::iter(writes).buffered(FILES_AT_ONCE).try_collect::<()>().await?;
+        stream::iter(writes).try_buffered(FILES_AT_ONCE).try_collect::<()>().await?;
         let [added, removed] = [ADDED, DELETED].map(|status| counts(&entries, status));
         Ok(Proposal { operation, manifests, added, removed })
     }
@@ -105,17 +126,7 @@ async fn read(listed: &Listed) -> Result<Vec<Entry>, Failure> {
         }
         entry.sequence_number.get_or_insert(listed.sequence_number);
         entry.snapshot_id.get_or_insert(listed.added_snapshot_id);
-        let file = &entry.data_file;
-        let wrong = match file.content {
-            DATA | POSITION_DELETES if file.file_format.eq_ignore_ascii_case("parquet") => continue,
-            DATA | POSITION_DELETES => "files that are not Parquet",
-            _ => "equality deletes",
-        };
-        return Err(Failure::stop(format_args!(
-            "the table has {wrong}, such as {}; stop the program that writes them, and rewrite the \
-             table's files, for example with Spark's `rewrite_data_files`",
-            file.file_path
-        )));
+        entry.data_file.partition.spec = listed.partition_spec_id;
     }
     Ok(entries)
 }

@@ -2,7 +2,8 @@
 //! replace. Many readers refuse equality deletes.
 //!
 //! Each commit looks its keys up in the snapshot that it requires. An index in the job's state
-//! would be wrong after another program's compaction, and then double rows.
+//! would be wrong after another program's compaction, and then double rows. The lookup covers all
+//! partitions, so a row can move to another one, and a delete needs only its key.
 
 mod compaction;
 mod deletes;
@@ -31,12 +32,11 @@ use self::scan::Scan;
 use crate::commit::{Attempt, Mark, Transactions, commit};
 use crate::entry::ContentFile;
 use crate::metadata::Metadata;
+use crate::partition::{Part, PartitionTuple};
 use crate::scalar::Scalar;
 use crate::staged;
 use crate::target::Delivery;
 
-pub(crate) const HAS_PARTITIONS: &str = "the sink cannot update or delete rows of a table with \
-    partitions; take a table without them, or append the changes";
 /// The files, or columns of one, that are read or written side by side.
 const FILES_AT_ONCE: usize = 8;
 
@@ -69,15 +69,13 @@ pub(crate) async fn upsert(
     key: &Key,
     listing: &mut Listing,
 ) -> Result<bool, Failure> {
-    let Delivery { table, mark, files, staged, memory } = *delivery;
+    let Delivery { table, mark, staged, .. } = *delivery;
     let changes = Sorted::new(key, staged).ok_or_else(staged::damaged)?.deduplicated();
-    let mut writer = RollingWriter::new(files, new_prefix(table, mark), Sizes::within(memory));
-    writer.write(changes.rows()).await?;
-    let new = writer.finish().await?;
+    let new = store_rows(delivery, &changes).await?;
     let lookup =
         Lookup { delivery, key, changes, filter: OnceCell::new(), done: RefCell::default() };
     let propose = async |attempt: &Attempt| {
-        listing.update(&attempt.table, &attempt.manifests).await?;
+        listing.update(&attempt.manifests).await?;
         let (snapshot, names) = (listing.snapshot(), attempt.table.name_mapping());
         // The positions of shared delete files move to those of their data files.
         let mut shared = deletes::read_shared(&snapshot).await?;
@@ -97,6 +95,29 @@ pub(crate) async fn upsert(
         listing.propose(attempt, &edit, edit.operation()).await.map(Some)
     };
     commit(catalog, table, Some(mark), propose).await
+}
+
+/// Stores the new rows of a batch, in the partitions that the table has now.
+async fn store_rows(
+    delivery: &Delivery<'_>,
+    changes: &Sorted<'_>,
+) -> Result<Vec<ContentFile>, Failure> {
+    let Delivery { table, mark, files, memory, .. } = *delivery;
+    let sizes = Sizes::within(memory);
+    let store = async |parts: &[Part<'_>], rows: &mut dyn Iterator<Item = &[u8]>| {
+        let mut writer = RollingWriter::new(files, new_prefix(table, mark), sizes);
+        writer.write(rows).await?;
+        writer.finish(&PartitionTuple::new(table.default_spec_id, parts)).await
+    };
+    if files.partitions.is_empty() {
+        return store(&[], &mut changes.rows()).await;
+    }
+    let stored = sizes.write_each(
+        files.split(changes.rows().map(Some))?,
+        |(_, rows)| rows.iter().map(|row| row.len()).sum(),
+        async |(parts, rows)| store(&parts, &mut rows.into_iter()).await,
+    );
+    stored.await
 }
 
 /// Deletes the rows that have the keys of a batch.
@@ -134,7 +155,7 @@ impl Lookup<'_> {
             Fate::Deletes(all) => {
                 let url = new_prefix(self.delivery.table, self.delivery.mark) + "-deletes.parquet";
                 let removed = file.deletes.iter().map(|it| it.file_path.clone()).collect();
-                Edit { added: vec![deletes::write(url, &data.file_path, &all).await?], removed }
+                Edit { added: vec![deletes::write(url, data, &all).await?], removed }
             }
         };
         if also.is_none() {

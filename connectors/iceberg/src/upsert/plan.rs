@@ -1,10 +1,11 @@
 //! The decisions of a commit, as pure functions of a snapshot's entries.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Bug;
 use crate::commit::Counts;
-use crate::entry::{ADDED, ContentFile, DATA, DELETED, Entry};
+use crate::entry::{ADDED, ContentFile, DATA, DELETED, EQUALITY_DELETES, Entry};
 use crate::manifest::Listed;
 
 /// A manifest with fewer entries is merged into the next new one.
@@ -65,7 +66,7 @@ pub(super) struct Snapshot<'a> {
     pub(super) files: BTreeMap<&'a str, LiveFile<'a>>,
     /// Delete files of other programs that may be for several data files.
     pub(super) shared: Vec<&'a Entry>,
-    /// Delete files whose data file is gone.
+    /// Delete files that apply to no data file.
     pub(super) dangling: Vec<&'a Entry>,
 }
 
@@ -81,6 +82,8 @@ impl<'a> Snapshot<'a> {
         }
         for entry in deletes {
             match entry.data_file.referenced().map(|path| snapshot.files.get_mut(path)) {
+                // A listing refuses those that apply.
+                _ if entry.data_file.content == EQUALITY_DELETES => snapshot.dangling.push(entry),
                 None => snapshot.shared.push(entry),
                 Some(Some(file)) if file.sequence <= entry.sequence_number => {
                     file.deletes.push(&entry.data_file);
@@ -97,10 +100,9 @@ impl<'a> Snapshot<'a> {
         self.shared.is_empty() && present.collect::<BTreeSet<_>>() == *paths
     }
 
-    /// The files that a compaction rewrites after the commit with this sequence number. Small ones
-    /// are size-tiered: a file joins only if the smaller ones have half of its bytes, so a row is
-    /// merged O(log n) times. A new file has `full` bytes.
-    pub(super) fn to_compact(&self, sequence: i64, full: usize) -> Vec<&LiveFile<'a>> {
+    /// The files that a compaction rewrites after the commit with this sequence number, in the
+    /// order of their partitions. A new file has `full` bytes.
+    pub(super) fn to_compact(&self, sequence: i64, full: usize) -> Vec<&LiveFile<'_>> {
         // The next batch gives each of their data files its own delete file.
         if !self.shared.is_empty() {
             return Vec::new();
@@ -110,15 +112,13 @@ impl<'a> Snapshot<'a> {
         sparse.sort_by(|one, other| other.deleted_share().total_cmp(&one.deleted_share()));
         small.retain(|it| it.live_bytes() < full as f64 * SMALL_SHARE);
         small.sort_by(|one, other| one.live_bytes().total_cmp(&other.live_bytes()));
-        let (mut count, mut smaller) = (0, 0.0);
-        for (index, file) in small.iter().enumerate().filter(|_| small.len() >= SMALL_FILES_MAX) {
-            if file.live_bytes() <= 2.0 * smaller {
-                count = index + 1;
-            }
-            smaller += file.live_bytes();
-        }
+        small.sort_by_key(|it| &it.data.partition);
+        let partitions = small.chunk_by(|one, other| one.data.partition == other.data.partition);
+        let mut tiers = Vec::from_iter(partitions.map(lowest_tier));
+        // Otherwise the first partitions could use up each budget.
+        tiers.sort_by_key(|tier| Reverse(tier.len()));
         let mut chosen = Vec::new();
-        for kind in [&small[..count], &sparse] {
+        for kind in [tiers.concat(), sparse] {
             let mut bytes = 0.0;
             for (index, &file) in kind.iter().enumerate().take(COMPACTION_FILES) {
                 if index == 0 || bytes + file.live_bytes() <= COMPACTION_BYTES {
@@ -128,9 +128,22 @@ impl<'a> Snapshot<'a> {
             }
         }
         // Keys often grow with time, so the new files get narrow bounds.
-        chosen.sort_by_key(|it| it.sequence);
+        chosen.sort_by_key(|it| (&it.data.partition, it.sequence));
         chosen
     }
+}
+
+/// Which small files of a partition to merge; they come in the order of their size. A file joins
+/// only if the smaller ones have half of its bytes, so a row is merged O(log n) times.
+fn lowest_tier<'s, 'f>(small: &'s [&'f LiveFile<'f>]) -> &'s [&'f LiveFile<'f>] {
+    let (mut count, mut smaller) = (0, 0.0);
+    for (index, file) in small.iter().enumerate().filter(|_| small.len() >= SMALL_FILES_MAX) {
+        if file.live_bytes() <= 2.0 * smaller {
+            count = index + 1;
+        }
+        smaller += file.live_bytes();
+    }
+    &small[..count]
 }
 
 /// What becomes of a data file in which rows are deleted.
@@ -203,8 +216,9 @@ impl Edit {
         let is_removed = |it: &Entry| self.removed.contains(&it.data_file.file_path);
         let (mut kept, mut entries) = (Vec::new(), Vec::from_iter(self.added.iter().map(added)));
         for manifest in manifests {
+            let kind = (manifest.listed.partition_spec_id, manifest.listed.content);
             let joins_new = manifest.entries.len() < ENTRIES_MIN
-                && self.added.iter().any(|it| it.content == manifest.listed.content);
+                && self.added.iter().any(|it| it.manifest_kind() == kind);
             if !joins_new && !manifest.entries.iter().any(is_removed) {
                 kept.push(manifest.listed.clone());
                 continue;
@@ -225,6 +239,7 @@ pub(super) fn counts(entries: &[Entry], status: i64) -> Counts {
     for Entry { data_file: file, .. } in entries.iter().filter(|it| it.status == status) {
         let (files, rows) = match file.content {
             DATA => (&mut counts.data_files, &mut counts.records),
+            EQUALITY_DELETES => (&mut counts.delete_files, &mut counts.equalities),
             _ => (&mut counts.delete_files, &mut counts.positions),
         };
         *files += 1;

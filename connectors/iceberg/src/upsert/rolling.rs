@@ -1,10 +1,13 @@
 //! Writes rows to data files of a bounded size.
 
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gear_connectors::kit::Failure;
 use gear_parquet::write::{FileWriter, GROUP_BYTES};
 
+use super::FILES_AT_ONCE;
 use crate::data::{Files, columns};
 use crate::entry::ContentFile;
+use crate::partition::PartitionTuple;
 use crate::storage;
 
 /// A file ends with the row group that brings it to this many bytes. It is in memory until then.
@@ -27,6 +30,24 @@ impl Sizes {
     pub(super) fn within(memory: Option<usize>) -> Self {
         let half = memory.unwrap_or(usize::MAX).max(MEMORY_MIN) / 2;
         Self { group: GROUP_BYTES.min(half / 4), file: FILE_BYTES.min(half) }
+    }
+
+    /// Writes the files of several partitions. Those with few bytes of rows mostly wait for the
+    /// store, so they run side by side, and together hold no more than one large one.
+    pub(super) async fn write_each<T>(
+        self,
+        partitions: impl IntoIterator<Item = T>,
+        bytes: impl Fn(&T) -> usize,
+        write: impl AsyncFn(T) -> Result<Vec<ContentFile>, Failure>,
+    ) -> Result<Vec<ContentFile>, Failure> {
+        let (small, large): (Vec<_>, Vec<_>) =
+            partitions.into_iter().partition(|it| bytes(it) <= self.group / FILES_AT_ONCE);
+        let mut files = Vec::new();
+        for (some, at_once) in [(small, FILES_AT_ONCE), (large, 1)] {
+            let writes = stream::iter(some).map(|it| write(it)).buffered(at_once);
+            files.extend(writes.try_concat().await?);
+        }
+        Ok(files)
     }
 }
 
@@ -76,7 +97,12 @@ impl<'a> RollingWriter<'a> {
         storage::create(url, bytes).await
     }
 
-    pub(super) async fn finish(mut self) -> Result<Vec<ContentFile>, Failure> {
-        self.roll().await.map(|()| self.stored)
+    /// The files, all of whose rows belong to this partition.
+    pub(super) async fn finish(
+        mut self,
+        partition: &PartitionTuple,
+    ) -> Result<Vec<ContentFile>, Failure> {
+        self.roll().await?;
+        Ok(self.stored.into_iter().map(|it| it.in_partition(partition)).collect())
     }
 }

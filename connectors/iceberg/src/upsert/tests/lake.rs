@@ -43,12 +43,13 @@ impl Lake {
         let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let typed = target.typed.as_ref().unwrap();
         let key = Key::fields(typed, &target.table.key).unwrap();
-        let mut schema = schema::of(typed, &[], &key).unwrap()["schema"].take();
+        let mut request = schema::of(typed, &target.table.partitions, &key).unwrap();
+        let mut schema = request["schema"].take();
         schema["schema-id"] = json!(0);
         let table = json!({
             "format-version": 2, "table-uuid": "u", "location": folder.path(), "last-updated-ms": 1,
             "current-schema-id": 0, "schemas": [schema], "snapshots": [],
-            "default-spec-id": 0, "partition-specs": [{"spec-id": 0, "fields": []}],
+            "default-spec-id": 0, "partition-specs": [request["partition-spec"]],
         });
         Self { folder, table: table.into() }
     }
@@ -67,6 +68,15 @@ impl Lake {
         table["schemas"].as_array_mut().unwrap().push(schema);
     }
 
+    /// Gives new files a partition by this transform of the column with this id.
+    pub(super) fn repartition(&self, column: i32, transform: &str) {
+        let (id, mut table) = (self.metadata().default_spec_id + 1, self.table.borrow_mut());
+        let field = json!({"source-id": column, "field-id": 1010 + id, "name": "p", "transform": transform});
+        let spec = json!({"spec-id": id, "fields": [field]});
+        table["partition-specs"].as_array_mut().unwrap().push(spec);
+        table["default-spec-id"] = json!(id);
+    }
+
     pub(super) fn manifests(&self) -> Vec<Listed> {
         self.metadata().main().map(|it| avro(&it.manifest_list)).unwrap_or_default()
     }
@@ -77,6 +87,7 @@ impl Lake {
         for listed in self.manifests() {
             for mut entry in avro::<Entry>(&listed.manifest_path) {
                 entry.sequence_number.get_or_insert(listed.sequence_number);
+                entry.data_file.partition.spec = listed.partition_spec_id;
                 all.extend((entry.status != DELETED).then_some(entry));
             }
         }
@@ -97,7 +108,11 @@ impl Lake {
             let place = |row: Row| (row.get_string(0).unwrap().clone(), row.get_long(1).unwrap());
             let places: Vec<_> = rows(entry).map(place).collect();
             assert!(places.is_sorted() && places.len() as i64 == entry.data_file.record_count);
-            places.iter().for_each(|place| _ = live.remove(place));
+            let is_beside = |path: &str| {
+                let mut all = entries.iter().map(|it| &it.data_file);
+                all.any(|it| it.file_path == path && it.partition == entry.data_file.partition)
+            };
+            places.iter().filter(|it| is_beside(&it.0)).for_each(|place| _ = live.remove(place));
         }
         live
     }
@@ -134,7 +149,7 @@ impl Lake {
     ) {
         let (edit, mut listing) = (Edit { added: vec![added], removed }, Listing::default());
         let propose = async |attempt: &Attempt| {
-            listing.update(&attempt.table, &attempt.manifests).await?;
+            listing.update(&attempt.manifests).await?;
             listing.propose(attempt, &edit, operation).await.map(Some)
         };
         assert!(wait(commit(self, &self.metadata(), None, propose)).unwrap());

@@ -1,6 +1,7 @@
 //! Upserts without servers. Files and row groups are tiny here, so that each test has several.
 
 mod lake;
+mod partitions;
 mod seeded;
 
 use std::cell::Cell;
@@ -326,7 +327,6 @@ fn a_wrong_key_stops_the_job_before_it_asks_the_catalog() {
         (table(&["f0", "f1"]), "`f1` is an `Option`"),
         (table(&["f2"]), "`f2` is a float"),
         (table(&["f3"]), "`f3` is nested"),
-        (table(&["f0"]).by_bucket("f0", 4), "with partitions"),
     ] {
         let writer = table.upsert::<(i32, Option<i32>, f64, Item)>().into_writer().unwrap();
         let failure = wait(writer.check()).unwrap_err();
@@ -347,17 +347,10 @@ fn a_table_whose_rows_cannot_be_replaced_stops_the_job_and_stays_as_it_is() {
     type Harm = fn(&Lake);
     let harms: [(Harm, &str); 5] = [
         (|lake| lake.table.borrow_mut()["table-uuid"] = json!("new"), "only later changes"),
-        (|lake| add(lake, 2, "PARQUET"), "has equality deletes"),
+        (|lake| [0, 2].into_iter().for_each(|it| add(lake, it, "PARQUET")), "has equality deletes"),
         (|lake| add(lake, 0, "ORC"), "not Parquet"),
         (|lake| set(lake, "/schemas/0/identifier-field-ids", json!(1)), "identifier fields `name`"),
-        (
-            |lake| {
-                let field =
-                    json!({"source-id": 2, "field-id": 1000, "name": "p", "transform": "void"});
-                set(lake, "/partition-specs/0/fields", field);
-            },
-            "with partitions",
-        ),
+        (|lake| lake.repartition(2, "day"), "cannot partition by `day`"),
     ];
     for (harm, says) in harms {
         let lake = Lake::new(&items().target);
@@ -367,6 +360,18 @@ fn a_table_whose_rows_cannot_be_replaced_stops_the_job_and_stays_as_it_is() {
         assert!(failure.is_final() && failure.to_string().contains(says), "{failure}");
         assert_eq!(lake.table, before);
     }
+}
+
+#[test]
+fn equality_deletes_that_apply_to_no_file_are_dropped() {
+    let (writer, lake) = (items(), Lake::new(&items().target));
+    let mut deletes = lake.store(&[1, 2], &[item(1, "")]);
+    deletes.content = crate::entry::EQUALITY_DELETES;
+    lake.edit("overwrite", deletes, [].into());
+    lake.edit("replace", lake.store(&[1, 2], &[item(1, "rewritten")]), [].into());
+    deliver(&lake, &writer, &inserts([2], "new"));
+    assert_eq!(lake.lines(), [r#"{name: "new", id: 2}"#, r#"{name: "rewritten", id: 1}"#]);
+    assert_eq!(lake.metadata().main().unwrap().summary["total-equality-deletes"], "0");
 }
 
 #[test]

@@ -1,5 +1,6 @@
-//! Two processes deliver the same batches, beside an engine that compacts, deletes rows and expires
-//! snapshots. Answers get lost, and processes are killed. Each snapshot is compared with a map.
+//! Two processes deliver the same batches, beside an engine that compacts, deletes rows, changes the
+//! partitions and expires snapshots. Answers get lost, and processes are killed.
+//! Each snapshot is compared with a map.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -130,12 +131,16 @@ impl World {
         }
     }
 
-    /// Deletes rows of several data files with one delete file.
+    /// Deletes rows of several data files of a partition with one delete file.
     fn delete(&self) {
         let (mut rows, rest) = (self.lake.scan(), self.below(5) as i64);
-        rows.retain(|_, row| item_of(row).id % 5 == rest);
-        self.expected.borrow_mut().retain(|id, _| id % 5 != rest);
-        let mut file = self.lake.store(&[PATH_ID, POSITION_ID], &Vec::from_iter(rows.into_keys()));
+        let files = self.lake.entries().into_iter().map(|it| it.data_file);
+        let partitions: BTreeMap<_, _> = files.map(|it| (it.file_path, it.partition)).collect();
+        let own = partitions.values().max().cloned().unwrap_or_default();
+        rows.retain(|(path, _), row| item_of(row).id % 5 == rest && partitions[path] == own);
+        rows.values().for_each(|row| _ = self.expected.borrow_mut().remove(&item_of(row).id));
+        let file = self.lake.store(&[PATH_ID, POSITION_ID], &Vec::from_iter(rows.into_keys()));
+        let mut file = file.in_partition(&own);
         file.content = POSITION_DELETES;
         self.lake.edit("delete", file, BTreeSet::new());
     }
@@ -151,6 +156,9 @@ impl World {
                     all.difference(&live).for_each(|path| std::fs::remove_file(path).unwrap());
                     continue;
                 }
+                // Each update changes the name, so most move their row.
+                4 if self.applied.get() % 4 == 1 => self.lake.repartition(1, "bucket[3]"),
+                5 if self.applied.get() % 4 == 3 => self.lake.repartition(2, "truncate[16]"),
                 _ => continue,
             }
             self.check();
