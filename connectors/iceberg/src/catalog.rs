@@ -164,16 +164,14 @@ impl<'a> Session<'a> {
             _ => Failure::again(said),
         })
     }
-}
 
-impl Transactions for Session<'_> {
-    async fn find(&self) -> Result<Option<Metadata>, Failure> {
+    async fn metadata(&self, query: &str) -> Result<Option<Metadata>, Failure> {
         #[derive(Deserialize)]
         struct Loaded {
             metadata: Metadata,
         }
         let mut url = self.table_url()?;
-        url.set_query(Some("snapshots=refs"));
+        url.set_query(Some(query));
         let Answer::Body(body) = self.ask(self.client.get(url)).await? else { return Ok(None) };
         let loaded = serde_json::from_slice(&body).map_err(|error| {
             Failure::stop(format_args!("it is not a table of format 2: {}", reason(error)))
@@ -181,6 +179,16 @@ impl Transactions for Session<'_> {
         let Loaded { metadata } = loaded?;
         metadata.check().map_err(Failure::stop)?;
         Ok(Some(metadata))
+    }
+}
+
+impl Transactions for Session<'_> {
+    async fn find(&self) -> Result<Option<Metadata>, Failure> {
+        self.metadata("snapshots=refs").await
+    }
+
+    async fn find_with_history(&self) -> Result<Option<Metadata>, Failure> {
+        self.metadata("snapshots=all").await
     }
 
     async fn commit(&self, change: &Value) -> Result<bool, Failure> {

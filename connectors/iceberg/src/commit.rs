@@ -13,13 +13,20 @@ use gear_connectors::kit::Failure;
 use serde_json::{Value, json};
 
 use super::manifest::{self, Listed};
-use super::metadata::Metadata;
+use super::metadata::{MAIN, Metadata};
 use super::{container, storage};
 
 /// After this many conflicts the kit warns, and the delivery begins again.
 const CONFLICTS_MAX: u64 = 50;
 /// The longest pause after a conflict grows by this time with each one.
 const PAUSE_STEP_MILLIS: u64 = 50;
+
+/// Ends the name of the manifest list of each of Gear's snapshots.
+pub(crate) const LIST_ENDING: &str = "-gear.avro";
+
+pub(crate) fn now_ms() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64
+}
 
 pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(())
@@ -29,6 +36,11 @@ pub(crate) fn random() -> u64 {
 pub(crate) trait Transactions {
     /// The table as it is now, if it exists.
     async fn find(&self) -> Result<Option<Metadata>, Failure>;
+
+    /// The same with all snapshots, of which there can be very many.
+    async fn find_with_history(&self) -> Result<Option<Metadata>, Failure> {
+        self.find().await
+    }
 
     /// With a UUID, only the table that has it is accepted.
     async fn load(&self, uuid: Option<&str>) -> Result<Metadata, Failure> {
@@ -205,33 +217,35 @@ async fn change(
         ("sequence-number", sequence.to_string()),
         ("format-version", "2".into()),
     ];
-    let url = format!("{}/snap-{id}-gear.avro", table.folder("metadata"));
+    let url = format!("{}/snap-{id}{LIST_ENDING}", table.folder("metadata"));
     storage::create(url.clone(), manifest::list(&header, &proposal.manifests)).await?;
     // Catalogs refuse a snapshot that is much older than the table's last change.
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
     let mut snapshot = json!({
         "snapshot-id": id,
         "sequence-number": sequence,
-        "timestamp-ms": now.max(table.last_updated_ms),
+        "timestamp-ms": now_ms().max(table.last_updated_ms),
         "manifest-list": url,
         "summary": summary(table, proposal),
         "schema-id": table.current_schema_id,
     });
     if parent.is_some() {
-        snapshot["parent-snapshot-id"] = parent_id.clone();
+        snapshot["parent-snapshot-id"] = parent_id;
     }
-    let mut branch = table.branch().as_object().cloned().unwrap_or_default();
+    let mut branch = table.settings_of(MAIN).as_object().cloned().unwrap_or_default();
     let moved = [("action", "set-snapshot-ref"), ("ref-name", "main"), ("type", "branch")];
     branch.extend(moved.map(|(name, text)| (name.to_owned(), text.into())));
     branch.insert("snapshot-id".into(), id.into());
     let mut updates = vec![json!({"action": "add-snapshot", "snapshot": snapshot}), branch.into()];
     let properties = mark.map(|it| json!({it.property(): it.batch.to_string()}));
     updates.extend(properties.map(|it| json!({"action": "set-properties", "updates": it})));
-    Ok(json!({
-        "requirements": [
-            {"type": "assert-table-uuid", "uuid": table.table_uuid},
-            {"type": "assert-ref-snapshot-id", "ref": "main", "snapshot-id": parent_id},
-        ],
-        "updates": updates,
-    }))
+    Ok(json!({"requirements": requirements(table), "updates": updates}))
+}
+
+/// Lets a change fail if the table has been replaced, or has another snapshot by then.
+pub(crate) fn requirements(table: &Metadata) -> Value {
+    let id = table.main().map(|it| it.snapshot_id);
+    json!([
+        {"type": "assert-table-uuid", "uuid": table.table_uuid},
+        {"type": "assert-ref-snapshot-id", "ref": MAIN, "snapshot-id": id},
+    ])
 }

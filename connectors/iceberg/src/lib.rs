@@ -27,6 +27,7 @@ mod commit;
 mod container;
 mod data;
 mod entry;
+mod expiry;
 mod manifest;
 mod merge;
 mod metadata;
@@ -123,6 +124,7 @@ impl Catalog {
             columns: Vec::new(),
             partitions: Vec::new(),
             key: Vec::new(),
+            history: None,
         }
     }
 }
@@ -138,6 +140,7 @@ pub struct Table {
     /// Fields and their transforms, for a table that is created.
     partitions: Vec<(String, String)>,
     key: Vec<String>,
+    history: Option<Duration>,
 }
 
 impl Table {
@@ -146,6 +149,19 @@ impl Table {
     #[must_use]
     pub const fn create(mut self) -> Self {
         self.creates = true;
+        self
+    }
+
+    /// Expires the snapshots that have not been current for this long, also those of other
+    /// programs, and deletes the files in the table's folders that only they need. Choose more than
+    /// the longest query takes. Without this call, the sink deletes nothing.
+    ///
+    /// It happens after commits, about ten times in a span. `min-snapshots-to-keep` is honoured,
+    /// and `write.metadata.delete-after-commit.enabled` becomes true unless it is set. If the table
+    /// has a tag, another branch or `gc.enabled=false`, the sink only warns.
+    #[must_use]
+    pub const fn keep_history(mut self, span: Duration) -> Self {
+        self.history = Some(span);
         self
     }
 

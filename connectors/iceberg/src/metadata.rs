@@ -8,6 +8,9 @@ use serde_json::Value;
 use super::partition::Partition;
 use super::schema::Type;
 
+/// The branch that readers see.
+pub(crate) const MAIN: &str = "main";
+
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Metadata {
@@ -24,7 +27,7 @@ pub(crate) struct Metadata {
     #[serde(default)]
     pub(crate) properties: BTreeMap<String, String>,
     #[serde(default)]
-    snapshots: Vec<Snapshot>,
+    pub(crate) snapshots: Vec<Snapshot>,
     #[serde(default)]
     refs: Value,
     current_snapshot_id: Option<i64>,
@@ -34,6 +37,10 @@ pub(crate) struct Metadata {
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Snapshot {
     pub(crate) snapshot_id: i64,
+    pub(crate) parent_snapshot_id: Option<i64>,
+    #[serde(default)]
+    pub(crate) sequence_number: i64,
+    pub(crate) timestamp_ms: i64,
     pub(crate) manifest_list: String,
     #[serde(default)]
     pub(crate) summary: BTreeMap<String, String>,
@@ -93,12 +100,27 @@ impl Metadata {
 
     /// The present snapshot.
     pub(crate) fn main(&self) -> Option<&Snapshot> {
-        self.snapshots.iter().find(|it| Some(it.snapshot_id) == self.current_snapshot_id)
+        self.snapshot(self.current_snapshot_id?)
     }
 
-    /// The settings of the branch `main`, such as how long it keeps snapshots.
-    pub(crate) fn branch(&self) -> &Value {
-        &self.refs["main"]
+    pub(crate) fn snapshot(&self, id: i64) -> Option<&Snapshot> {
+        self.snapshots.iter().find(|it| it.snapshot_id == id)
+    }
+
+    /// The present snapshot, its parent and so on, as far as they are known.
+    pub(crate) fn ancestors(&self) -> impl Iterator<Item = &Snapshot> {
+        let mut all = BTreeMap::from_iter(self.snapshots.iter().map(|it| (it.snapshot_id, it)));
+        std::iter::successors(self.main(), move |it| all.remove(&it.parent_snapshot_id?))
+    }
+
+    /// The names of the branches and tags.
+    pub(crate) fn ref_names(&self) -> impl Iterator<Item = &String> {
+        self.refs.as_object().into_iter().flat_map(|all| all.keys())
+    }
+
+    /// The snapshot of a branch and its settings, such as how long it keeps snapshots.
+    pub(crate) fn settings_of(&self, branch: &str) -> &Value {
+        &self.refs[branch]
     }
 
     /// A property of the table, unless it is missing or malformed.

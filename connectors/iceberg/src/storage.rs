@@ -69,6 +69,17 @@ pub(crate) async fn read_range(url: &str, range: Range<u64>) -> Result<Vec<u8>, 
     }
 }
 
+/// Deletes a file, unless it is gone.
+pub(crate) async fn delete(url: &str) -> Result<(), Failure> {
+    match place(url)? {
+        Place::Object(url) => objects::delete(&url).await.map_err(failure),
+        Place::File(path) => match fs::remove_file(path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            deleted => deleted.map_err(on(url)),
+        },
+    }
+}
+
 /// Makes sure that this process can write to a folder of the table.
 pub(crate) async fn probe(folder: &str) -> Result<(), Failure> {
     let url = format!("{folder}/.probe-{:x}", super::commit::random());

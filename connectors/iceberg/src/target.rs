@@ -2,18 +2,22 @@
 //! may be that of an earlier version of the job.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::{dropped_columns, http};
 use gear_connectors::kit::{Batch, Failure, Known};
 
 use super::catalog::Session;
-use super::commit::{Mark, Transactions};
+use super::commit::{Mark, Transactions, now_ms};
 use super::data::Files;
 use super::metadata::Metadata;
 use super::staged::{self, Layout};
 use super::upsert::{self, Key, Listing};
-use super::{Table, append, narrow, schema, storage};
+use super::{Table, append, expiry, narrow, schema, storage};
+
+/// An expiry reads all manifests, so it runs only this often within the span of the history.
+const EXPIRIES_PER_SPAN: u32 = 10;
 
 /// A batch as a checkpoint has it.
 pub(crate) struct Sealed<'a> {
@@ -47,6 +51,9 @@ struct Memory {
     warnings: Vec<String>,
     listing: Listing,
     failed_compactions: u32,
+    failed_expiries: u32,
+    /// When an expiry has begun, unless it has left work for the next one.
+    expired: Option<Instant>,
     /// The columns without a field of which the user knows.
     omitted: Vec<String>,
 }
@@ -172,7 +179,25 @@ impl Target {
         }
         let warning = dropped_columns(&dropped, format_args!("the table `{}`", self.table.name));
         self.memory().warnings.extend(warning);
+        self.expire(catalog).await;
         Ok(())
+    }
+
+    async fn expire(&self, catalog: &impl Transactions) {
+        let Some(span) = self.table.history else { return };
+        match &mut self.memory().expired {
+            Some(at) if at.elapsed() < span / EXPIRIES_PER_SPAN => return,
+            at => *at = Some(Instant::now()),
+        }
+        let expired = expiry::expire(catalog, span, now_ms()).await;
+        let memory = &mut *self.memory();
+        memory.expired.take_if(|_| expired == Ok(false));
+        if let Some(failure) = worth_a_warning(expired.err(), &mut memory.failed_expiries) {
+            memory.warnings.push(format!(
+                "the table `{}` has its rows, but keeps old snapshots or their files: {failure}",
+                self.table.name
+            ));
+        }
     }
 
     async fn upsert(
@@ -190,9 +215,7 @@ impl Target {
         let failure = upsert::compact(catalog, delivery, &key, &mut listing).await.err();
         let memory = &mut *self.memory();
         memory.listing = listing;
-        memory.failed_compactions =
-            if failure.is_some() { memory.failed_compactions + 1 } else { 0 };
-        if let Some(failure) = failure.filter(|_| memory.failed_compactions.is_power_of_two()) {
+        if let Some(failure) = worth_a_warning(failure, &mut memory.failed_compactions) {
             memory.warnings.push(format!(
                 "the table `{}` has its rows, but was not compacted, so reading it gets slower: \
                  {failure}",
@@ -201,4 +224,10 @@ impl Target {
         }
         Ok(())
     }
+}
+
+/// Counts failures in a row, and returns them at growing intervals.
+fn worth_a_warning(failure: Option<Failure>, count: &mut u32) -> Option<Failure> {
+    *count = if failure.is_some() { *count + 1 } else { 0 };
+    failure.filter(|_| count.is_power_of_two())
 }

@@ -47,7 +47,9 @@ pub mod avro {
 
 #[cfg(feature = "cloud")]
 pub mod objects {
-    pub use crate::fs::objects::upload::{TIMEOUT, create, is_object, probe, read, read_range};
+    pub use crate::fs::objects::upload::{
+        TIMEOUT, create, delete, is_object, probe, read, read_range,
+    };
 }
 
 pub mod versioned {

@@ -59,7 +59,7 @@ pub fn probe(url: &str) -> Result<(), IoError> {
         create(url, Vec::new(), None).await
     })?;
     // A job that only adds files needs no right to delete any.
-    let _ = remove(url);
+    let _ = runtime::wait(delete(url));
     if is_replaced {
         let reason = "the server replaces an object although it was told not to \
                       (`If-None-Match`); update the server, or write to another one";
@@ -68,9 +68,10 @@ pub fn probe(url: &str) -> Result<(), IoError> {
     Ok(())
 }
 
-fn remove(url: &str) -> Result<(), IoError> {
+/// Deletes an object, unless it is gone.
+pub async fn delete(url: &str) -> Result<(), IoError> {
     let (bucket, path) = Bucket::object(url, None)?;
-    match runtime::wait(bucket.store.delete(&path)) {
+    match bucket.store.delete(&path).await {
         Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
         Err(error) => Err(failed(url, &error)),
     }
@@ -79,7 +80,7 @@ fn remove(url: &str) -> Result<(), IoError> {
 /// Carries out the only request for files that an object store can.
 pub(super) fn perform(request: &IoRequest) -> Result<(), IoError> {
     match request {
-        IoRequest::Remove { path } => remove(path),
+        IoRequest::Remove { path } => runtime::wait(delete(path)),
         other => {
             let reason = "an object can only be written whole; use a sink of `files`";
             Err(io_error(crate::fs::subject(other), reason, IoErrorKind::Other))

@@ -13,7 +13,7 @@ use parquet::record::{Row, RowAccessor as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::commit::{Attempt, Transactions, commit, random};
+use crate::commit::{Attempt, LIST_ENDING, Transactions, commit, random};
 use crate::entry::{ContentFile, DATA, DELETED, Entry};
 use crate::manifest::Listed;
 use crate::metadata::Metadata;
@@ -75,6 +75,16 @@ impl Lake {
         let spec = json!({"spec-id": id, "fields": [field]});
         table["partition-specs"].as_array_mut().unwrap().push(spec);
         table["default-spec-id"] = json!(id);
+    }
+
+    pub(super) fn head(&self) -> i64 {
+        self.metadata().main().unwrap().snapshot_id
+    }
+
+    /// Makes a tag, or rolls a branch back.
+    pub(super) fn set_ref(&self, name: &str, id: i64) {
+        let update = json!({"action": "set-snapshot-ref", "ref-name": name, "snapshot-id": id});
+        apply(&update, &mut self.table.borrow_mut());
     }
 
     pub(super) fn manifests(&self) -> Vec<Listed> {
@@ -153,6 +163,13 @@ impl Lake {
             listing.propose(attempt, &edit, operation).await.map(Some)
         };
         assert!(wait(commit(self, &self.metadata(), None, propose)).unwrap());
+        // Gear knows its own snapshots by the names of their lists.
+        let mut table = self.table.borrow_mut();
+        let list =
+            &mut table["snapshots"].as_array_mut().unwrap().last_mut().unwrap()["manifest-list"];
+        let other = list.as_str().unwrap().replace(LIST_ENDING, ".avro");
+        fs::rename(list.as_str().unwrap(), &other).unwrap();
+        *list = other.into();
     }
 }
 
@@ -168,16 +185,36 @@ impl Transactions for Lake {
     }
 
     async fn commit(&self, change: &Value) -> Result<bool, Failure> {
-        let (mut table, snapshot) = (self.table.borrow_mut(), &change["updates"][0]["snapshot"]);
-        if change["requirements"][1]["snapshot-id"] != table["current-snapshot-id"] {
+        let mut table = self.table.borrow_mut();
+        let all = |it: &Value| it.as_array().unwrap().clone();
+        let holds = |it: &Value| {
+            let branch = it["ref"].as_str().map(|name| &table["refs"][name]);
+            branch.is_none_or(|branch| branch["snapshot-id"] == it["snapshot-id"])
+        };
+        if !all(&change["requirements"]).iter().all(holds) {
             return Ok(false);
         }
-        table["current-snapshot-id"] = snapshot["snapshot-id"].clone();
-        table["last-sequence-number"] = snapshot["sequence-number"].clone();
-        table["snapshots"] = json!([snapshot]);
-        for (name, value) in change["updates"][2]["updates"].as_object().into_iter().flatten() {
-            table["properties"][name] = value.clone();
-        }
+        all(&change["updates"]).iter().for_each(|update| apply(update, &mut table));
         Ok(true)
     }
+}
+
+fn apply(update: &Value, table: &mut Value) {
+    let (name, snapshot) = (update["ref-name"].as_str().unwrap_or_default(), &update["snapshot"]);
+    let snapshots = table["snapshots"].as_array_mut().unwrap();
+    match update["action"].as_str().unwrap() {
+        "add-snapshot" => {
+            snapshots.push(snapshot.clone());
+            table["last-sequence-number"] = snapshot["sequence-number"].clone();
+        }
+        "remove-snapshots" => snapshots.retain(|it| it["snapshot-id"] != update["snapshot-ids"][0]),
+        "set-snapshot-ref" => table["refs"][name] = json!({"snapshot-id": update["snapshot-id"]}),
+        "set-properties" => {
+            for (name, value) in update["updates"].as_object().unwrap() {
+                table["properties"][name] = value.clone();
+            }
+        }
+        other => panic!("{other}"),
+    }
+    table["current-snapshot-id"] = table.pointer("/refs/main/snapshot-id").cloned().into();
 }

@@ -1,5 +1,6 @@
 //! Upserts without servers. Files and row groups are tiny here, so that each test has several.
 
+mod expiry;
 mod lake;
 mod partitions;
 mod seeded;
