@@ -432,7 +432,7 @@ pub struct Barrier {
     /// this number with its own.
     pub records: u64,
     /// When the first source before it sent the barrier, by the clock of that machine: only for
-    /// people.
+    /// people. Its lowest bit is set if one of these sources is in its backlog.
     pub born: WallTime,
 }
 

@@ -63,6 +63,12 @@ pub trait SinkConnector: Send + Sync + 'static {
         false
     }
 
+    /// Called first if the job has the option `--replace-rows`. True if the sink follows it.
+    #[doc(hidden)]
+    fn replace_rows(&mut self) -> bool {
+        false
+    }
+
     /// True if it writes to standard output, which may be a terminal.
     fn writes_stdout(&self) -> bool {
         false
@@ -373,6 +379,7 @@ pub struct IoQueue {
     warnings: Vec<String>,
     /// The user stops the job with the epoch of the present barrier.
     stops: bool,
+    is_backlog: bool,
     pub(crate) is_replaying: bool,
     memory: Option<usize>,
 }
@@ -519,6 +526,18 @@ impl IoQueue {
     #[must_use]
     pub const fn is_stopping(&self) -> bool {
         self.stops
+    }
+
+    /// True if a source before the sink was [in its snapshot](super::Source::is_in_snapshot) at the
+    /// present barrier. Flink calls that processing a backlog.
+    #[must_use]
+    pub const fn is_backlog(&self) -> bool {
+        self.is_backlog
+    }
+
+    #[doc(hidden)]
+    pub const fn set_backlog(&mut self, is_backlog: bool) {
+        self.is_backlog = is_backlog;
     }
 
     /// True if the current record comes from the quarantine, so that later ones have passed it.

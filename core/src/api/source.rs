@@ -290,6 +290,13 @@ pub trait Source: Send + 'static {
         true
     }
 
+    /// True while its records are only a part of the rows that its tables have, because it reads
+    /// them for the first time or again. With `None`, that is assumed from its start until it has
+    /// first read all that is there. Sinks see it as `IoQueue::is_backlog`.
+    fn is_in_snapshot(&self) -> Option<bool> {
+        None
+    }
+
     /// Opens these partitions, each at its position. From then on, the number of a partition is its
     /// index in this list.
     ///

@@ -65,6 +65,18 @@ impl<O> App<O> {
         self.builder.borrow_mut().replacer = Some(replacer);
     }
 
+    /// Describes a job with the option `--replace-rows`. Returns the places of the sinks that
+    /// follow it.
+    #[doc(hidden)]
+    pub fn replacing_rows<E>(
+        &mut self,
+        describe: impl FnOnce(&mut Self) -> Result<(), E>,
+    ) -> Result<Vec<String>, E> {
+        self.builder.borrow_mut().replaced_places = Some(Vec::new());
+        describe(self)
+            .map(|()| self.builder.borrow_mut().replaced_places.take().unwrap_or_default())
+    }
+
     /// The job's own options, with the values of this run.
     pub const fn options(&self) -> &O {
         &self.options

@@ -33,6 +33,8 @@ pub(crate) struct Builder {
     edges: Vec<DraftEdge>,
     pub(crate) sources: Vec<SourceInfo>,
     pub(crate) sinks: Vec<SinkInfo>,
+    /// With `--replace-rows`, the places of the sinks that follow it.
+    pub(super) replaced_places: Option<Vec<String>>,
     /// Only a test has one.
     pub(super) replacer: Option<Rc<dyn super::Replacer>>,
     pub(crate) records: Vec<RecordType>,

@@ -613,6 +613,12 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         S: SinkConnector,
         S::Sink: Sink<In = T>,
     {
+        let mut connector = connector;
+        if let Some(places) = &mut self.builder.borrow_mut().replaced_places
+            && connector.replace_rows()
+        {
+            places.extend(connector.place());
+        }
         if connector.needs_order() {
             self.builder.borrow_mut().order_changes(name, &mut self.draft);
         }

@@ -51,6 +51,7 @@ impl<R: Source> Source for Replaceable<R, AnyReader> {
 
     forward!(&Self {
         fn is_caught_up() -> bool;
+        fn is_in_snapshot() -> Option<bool>;
         fn is_read_once(partition: u32) -> bool;
         fn has_failed_for_good() -> bool;
         fn positions() -> Vec<Partition>;

@@ -10,6 +10,29 @@ use crate::id::Epoch;
 use crate::message::EpochStart;
 use crate::time::WallTime;
 
+/// What sources say with a barrier. Its format is released and has no room for a flag, so the flag
+/// is the lowest bit of the microseconds in `Barrier::born`, which only a metric reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct BarrierOrigin {
+    pub(super) at: WallTime,
+    /// See [`IoQueue::is_backlog`](crate::api::sink::IoQueue::is_backlog).
+    pub(super) is_backlog: bool,
+}
+
+impl BarrierOrigin {
+    const fn unpack(born: WallTime) -> Self {
+        Self { at: born, is_backlog: born.0 & 1 == 1 }
+    }
+
+    pub(super) const fn pack(self) -> WallTime {
+        WallTime(self.at.0 & !1 | self.is_backlog as i64)
+    }
+
+    fn merge(self, other: Self) -> Self {
+        Self { at: self.at.min(other.at), is_backlog: self.is_backlog || other.is_backlog }
+    }
+}
+
 /// How far the inputs of a task are in their epochs.
 #[derive(Debug)]
 pub(super) struct Alignment {
@@ -77,7 +100,7 @@ impl Alignment {
     }
 
     /// Takes out the next epoch that waits for no input, with the time of its oldest barrier.
-    pub(super) fn next_complete<F: Faults>(&mut self) -> Option<(EpochStart, WallTime)> {
+    pub(super) fn next_complete<F: Faults>(&mut self) -> Option<(EpochStart, BarrierOrigin)> {
         let rest = self.inputs.iter().skip(self.complete_before);
         self.complete_before +=
             rest.take_while(|it| it.has_ended || !it.barriers.is_empty()).count();
@@ -86,14 +109,16 @@ impl Alignment {
         }
         let firsts = self.inputs.iter().filter_map(|input| input.barriers.front().copied());
         let (start, _) = firsts.clone().min_by_key(|(start, _)| start.epoch)?;
-        let born = firsts.filter(|(it, _)| it.epoch == start.epoch).map(|(_, born)| born).min()?;
+        let own = firsts.filter(|(it, _)| it.epoch == start.epoch);
+        let origin =
+            own.map(|(_, born)| BarrierOrigin::unpack(born)).reduce(BarrierOrigin::merge)?;
         for Progress { barriers, .. } in &mut self.inputs {
             while barriers.front().is_some_and(|(it, _)| it.epoch <= start.epoch) {
                 barriers.pop_front();
             }
         }
         self.complete_before = 0;
-        Some((start, born))
+        Some((start, origin))
     }
 }
 
@@ -109,13 +134,14 @@ mod tests {
     #[test]
     fn an_input_is_blocked_until_the_others_have_delivered_the_barrier_or_ended() {
         let mut alignment = Alignment::new(3, true);
-        alignment.barrier(0, start(1), WallTime(7));
-        alignment.barrier(2, start(1), WallTime(5));
+        alignment.barrier(0, start(1), BarrierOrigin { at: WallTime(8), is_backlog: true }.pack());
+        alignment.barrier(2, start(1), BarrierOrigin { at: WallTime(5), is_backlog: false }.pack());
         assert_eq!(alignment.next_complete::<NoFaults>(), None);
         assert_eq!([0, 1, 2].map(|input| alignment.is_blocked(input)), [true, false, true]);
         alignment.end_input(1);
         assert!(alignment.take_new_end() && !alignment.take_new_end());
-        assert_eq!(alignment.next_complete::<NoFaults>(), Some((start(1), WallTime(5))));
+        let origin = BarrierOrigin { at: WallTime(4), is_backlog: true };
+        assert_eq!(alignment.next_complete::<NoFaults>(), Some((start(1), origin)));
         assert!(!alignment.is_blocked(0) && !alignment.all_ended());
         assert_eq!(alignment.next_complete::<NoFaults>(), None);
     }
@@ -128,7 +154,8 @@ mod tests {
         for epoch in 1..=2 {
             assert_eq!(alignment.next_complete::<NoFaults>(), None);
             alignment.barrier(1, start(epoch), WallTime(0));
-            assert_eq!(alignment.next_complete::<NoFaults>(), Some((start(epoch), WallTime(0))));
+            let origin = BarrierOrigin { at: WallTime(0), is_backlog: false };
+            assert_eq!(alignment.next_complete::<NoFaults>(), Some((start(epoch), origin)));
         }
         assert_eq!(alignment.last_open(), None);
     }

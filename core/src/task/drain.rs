@@ -1,9 +1,11 @@
 //! What a step does first: it finishes what earlier steps have left, and fires the timers of the
 //! wall clock.
 
+use super::alignment::BarrierOrigin;
 use super::error::TaskError;
 use super::{Phase, Task, World};
 use crate::fault::Faults;
+use crate::message::EpochStart;
 use crate::time::WallTime;
 
 /// The result of finishing what an earlier step has left.
@@ -82,7 +84,17 @@ impl<F: Faults> Task<F> {
             && self.can_begin_epoch()
             && self.logic.outputs().is_delayed();
         let Some(start) = self.asked.pop_front_if(|_| may_begin) else { return Ok(false) };
-        self.pass_barrier(start, world.wall, world)?;
+        self.begin_epoch(start, world)?;
         Ok(true)
+    }
+
+    /// Lets a source send a barrier.
+    pub(super) fn begin_epoch(
+        &mut self,
+        start: EpochStart,
+        world: &mut World<'_>,
+    ) -> Result<(), TaskError> {
+        let origin = BarrierOrigin { at: world.wall, is_backlog: self.logic.is_in_backlog() };
+        self.pass_barrier(start, origin, world)
     }
 }

@@ -43,7 +43,7 @@ pub use crate::metrics::{Figures, LATENCY_BOUNDS, Latency};
 use crate::time::{EventTime, Time, WallTime};
 
 use crate::metrics::Stopwatch;
-use alignment::Alignment;
+use alignment::{Alignment, BarrierOrigin};
 use drain::Drained;
 use error::TaskError;
 use input::InputGate;
@@ -437,7 +437,7 @@ impl<F: Faults> Task<F> {
     fn poll_source(&mut self, world: &mut World<'_>) -> Result<Turn, TaskError> {
         let may_begin = self.can_begin_epoch();
         if let Some(start) = self.asked.pop_front_if(|_| may_begin) {
-            self.pass_barrier(start, world.wall, world)?;
+            self.begin_epoch(start, world)?;
             return Ok(Turn::Busy);
         }
         if self.is_past_stop() {
@@ -631,10 +631,10 @@ impl<F: Faults> Task<F> {
 
     /// Forwards each barrier that every channel has delivered, except for ended channels.
     fn try_align(&mut self, world: &mut World<'_>) -> Result<(), TaskError> {
-        while let Some((start, born)) = self.alignment.next_complete::<F>() {
+        while let Some((start, origin)) = self.alignment.next_complete::<F>() {
             if !F::has(Fault::SnapshotBeforeAlignment) || start.epoch > self.snapshots.last_epoch()
             {
-                self.pass_barrier(start, born, world)?;
+                self.pass_barrier(start, origin, world)?;
             }
         }
         Ok(())
@@ -644,7 +644,7 @@ impl<F: Faults> Task<F> {
     fn pass_barrier(
         &mut self,
         start: EpochStart,
-        born: WallTime,
+        origin: BarrierOrigin,
         world: &mut World<'_>,
     ) -> Result<(), TaskError> {
         self.store_quarantined()?;
@@ -653,11 +653,12 @@ impl<F: Faults> Task<F> {
         self.note_table(start.epoch);
         self.stopped |= start.stop;
         self.has_read_on = false;
+        self.io.set_backlog(origin.is_backlog);
         self.begin_snapshot(start, world)?;
         if F::has(Fault::CommitBeforeRecord) {
             self.logic.committed(start.epoch, &mut world.cx(&mut self.io))?;
         }
-        self.logic.outputs().barrier(start, born);
+        self.logic.outputs().barrier(start, origin.pack());
         Ok(())
     }
 
@@ -667,6 +668,7 @@ impl<F: Faults> Task<F> {
         self.refuse_replays(fx);
         self.finish_writing();
         let replayed = self.replays.capture_results(self.snapshots.last_epoch().next());
+        self.io.set_backlog(false);
         let mut cx = world.cx(&mut self.io);
         self.snapshots.begin_last(replayed, self.logic.as_mut(), &mut cx)?;
         self.logic.outputs().end();

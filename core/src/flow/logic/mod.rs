@@ -130,6 +130,11 @@ pub trait Logic: Send {
     /// names. Called before the task starts.
     fn keep_order(&mut self, _tasks: u32) {}
 
+    /// See [`IoQueue::is_backlog`].
+    fn is_in_backlog(&self) -> bool {
+        false
+    }
+
     /// True while a source must begin no epoch, because it reads the first contents of a table.
     fn holds_epochs(&self) -> bool {
         false

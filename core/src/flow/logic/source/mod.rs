@@ -82,6 +82,8 @@ pub(crate) struct SourceLogic<S, P> {
     sequence: Option<Sequence>,
     feeding: Feeding,
     has_started: bool,
+    /// The first partition that has not been read to its end since the start; `None` once all have.
+    first_behind: Option<u32>,
     /// The last epoch of which the task has heard that it has committed.
     committed: Epoch,
 }
@@ -131,6 +133,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             sequence: None,
             feeding: Feeding::Nothing,
             has_started: false,
+            first_behind: Some(0),
             committed: Epoch(0),
         }
     }
@@ -355,6 +358,10 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         if is_busy {
             // It can be busy for long in many short time slices, so each pause counts.
             self.busy = Some((now, Duration::ZERO));
+        } else if let Some(first) = self.first_behind.filter(|_| self.source.is_caught_up()) {
+            // Busy partitions may never be at their ends all at once.
+            let mut rest = first..self.partitions.len() as u32;
+            self.first_behind = rest.find(|partition| self.source.is_unread(*partition));
         }
         self.note_slice();
         let reads_others = self.pacer.end_turn(!is_busy);
@@ -401,6 +408,10 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
 
     fn keep_order(&mut self, tasks: u32) {
         self.sequence = Some(Sequence::new(tasks));
+    }
+
+    fn is_in_backlog(&self) -> bool {
+        self.source.is_in_snapshot().unwrap_or(self.first_behind.is_some())
     }
 
     fn holds_epochs(&self) -> bool {
