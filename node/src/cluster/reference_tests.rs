@@ -9,6 +9,7 @@ use clap::{Arg, Args as _, Command, CommandFactory as _};
 use super::cli::{Cli, Connection};
 use crate::RuntimeOptions;
 use crate::job::capture::CaptureOptions;
+use crate::job::replace_rows;
 
 /// Asserts that a page has this text between `<!-- generated: NAME -->` and `<!-- end -->`.
 pub(super) fn assert_generated(page: &str, name: &str, text: &str) {
@@ -101,7 +102,9 @@ fn the_commands_and_options_are_those_of_the_programs() {
         (
             "configuration.md",
             "job",
-            CaptureOptions::augment_args(RuntimeOptions::augment_args(Command::new(""))),
+            CaptureOptions::augment_args(replace_rows::add_option(RuntimeOptions::augment_args(
+                Command::new(""),
+            ))),
         ),
         ("configuration.md", "node", cli.find_subcommand("start").unwrap().clone()),
     ] {

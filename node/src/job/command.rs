@@ -24,7 +24,7 @@ use crate::job::options::{Explain, GuaranteeOption, RuntimeOptions};
 use crate::job::process::protocol::CHILD;
 use crate::job::process::{self, DESCRIBE};
 use crate::job::report::Report;
-use crate::job::{print, quarantine};
+use crate::job::{print, quarantine, replace_rows};
 
 /// What a job's function returns: an error is shown to the user, and the job does not run.
 pub type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
@@ -160,7 +160,7 @@ where
 
 fn command_of<O: Args>(name: &'static str) -> clap::Command {
     let about = format!("The job {name}, run by Gear in this process");
-    Cli::<O>::command().name(name).about(about)
+    replace_rows::add_option(Cli::<O>::command().name(name).about(about))
 }
 
 /// A parsed command line. The types of the job are hidden behind functions, so that the code that
@@ -194,6 +194,11 @@ impl<'a> ParsedCommand<'a> {
     {
         let Cli { job, runtime, autoscale_executors: range } = cli;
         let options = Arguments::new(format!("{job:?}"), &command_of::<O>(""), &matches, varying);
+        let replaces_rows = replace_rows::is_given(&matches);
+        let describe = move |app: &mut App<O>| match replaces_rows {
+            true => Ok(replace_rows::check(app.replacing_rows(describe)?)?),
+            false => describe(app),
+        };
         Self {
             command: || command_of::<O>(""),
             matches,

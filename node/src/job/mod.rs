@@ -14,5 +14,6 @@ pub(crate) mod options;
 pub(crate) mod print;
 pub(crate) mod process;
 pub(crate) mod quarantine;
+pub(crate) mod replace_rows;
 pub(crate) mod report;
 pub mod testing;

@@ -90,7 +90,13 @@ pub fn check_sink<W: Writer<In: Owned>>(
     compare("deliveries of several tasks at once, each of which runs twice");
 
     let (writer, mut again) = (new(), BatchId { index: first.index, ..task() });
-    retry(|| writer.identify(Known { is_restored: true, output_id: output_id.as_deref() }));
+    retry(|| {
+        writer.identify(Known {
+            is_restored: true,
+            replaces_rows: false,
+            output_id: output_id.as_deref(),
+        })
+    });
     oldest.deliver(&*writer);
     seal(&mut again, RECORDS).deliver(&*writer);
     compare("a start from a savepoint, which repeats an old batch and counts from 1 again");
@@ -99,7 +105,8 @@ pub fn check_sink<W: Writer<In: Owned>>(
         // The id keeps its form, such as that of a UUID.
         let last = other.pop();
         other.push(if last == Some('0') { '1' } else { '0' });
-        let (writer, known) = (new(), Known { is_restored: true, output_id: Some(&other) });
+        let (writer, known) =
+            (new(), Known { is_restored: true, replaces_rows: false, output_id: Some(&other) });
         let is_noticed = unless_stopped(|| writer.identify(known)).is_none()
             || !writer.take_warnings().is_empty();
         assert!(is_noticed, "after a start whose output was replaced, the id `{other}` is ignored");
@@ -131,7 +138,7 @@ pub fn check_changed_sink<W: Writer<In: Owned>>(
     read(&remove_all);
 
     let (writer, later) = (within(&new), RECORDS..2 * RECORDS);
-    let known = Known { is_restored: true, output_id: output_id.as_deref() };
+    let known = Known { is_restored: true, replaces_rows: false, output_id: output_id.as_deref() };
     let Some(output_id) = unless_stopped(|| writer.identify(known)) else { return };
     let next = Sealed::next(&mut first_batch(0), &writer, records(later.clone()), output_id);
     for batch in [repeated.batch(), next.batch()] {
@@ -205,7 +212,7 @@ impl Sealed {
 
     fn batch(&self) -> Batch<'_> {
         let Self { id, layout, bytes, output_id } = self;
-        Batch { id: *id, layout, bytes, output_id: output_id.as_deref(), memory: None }
+        Batch { id: *id, layout, bytes, output_id: output_id.as_deref(), memory: None, link: None }
     }
 
     fn deliver(&self, writer: &impl Writer) {

@@ -5,6 +5,7 @@ use gear_core::escape::one_line;
 use gear_core::id::Epoch;
 use serde::{Deserialize, Serialize};
 
+use super::lineage::BatchLink;
 use crate::fs::io_error;
 
 /// Names a batch among those of all jobs and all their starts.
@@ -29,6 +30,7 @@ pub struct Batch<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) output_id: Option<&'a str>,
     pub(crate) memory: Option<usize>,
+    pub(crate) link: Option<BatchLink>,
 }
 
 impl<'a> Batch<'a> {
@@ -75,6 +77,13 @@ impl<'a> Batch<'a> {
     pub const fn memory(&self) -> Option<usize> {
         self.memory
     }
+
+    /// `None` unless its sink has a lineage, and for the batch of a release.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn link(&self) -> Option<BatchLink> {
+        self.link
+    }
 }
 
 /// What a task knows of its output from earlier runs.
@@ -86,6 +95,9 @@ pub struct Known<'a> {
     /// What [`Writer::identify`](super::Writer::identify) has returned.
     #[serde(borrow)]
     pub output_id: Option<&'a str>,
+    /// The first copy is to replace the rows that the output has.
+    #[doc(hidden)]
+    pub replaces_rows: bool,
 }
 
 /// What a task asks of the driver.
@@ -96,6 +108,7 @@ pub(crate) struct Command<'a> {
     pub(crate) layout: &'a [u8],
     pub(super) known: Known<'a>,
     pub(super) memory: Option<usize>,
+    pub(super) link: Option<BatchLink>,
 }
 
 impl<'a> Command<'a> {
@@ -113,8 +126,8 @@ impl<'a> Command<'a> {
 
     /// The batch, whose records are `bytes`.
     pub(crate) fn batch(self, bytes: &'a [u8]) -> Option<Batch<'a>> {
-        let Self { batch, layout, known: Known { output_id, .. }, memory } = self;
-        batch.map(|id| Batch { id, layout, bytes, output_id, memory })
+        let Self { batch, layout, known: Known { output_id, .. }, memory, link } = self;
+        batch.map(|id| Batch { id, layout, bytes, output_id, memory, link })
     }
 }
 

@@ -16,6 +16,7 @@ use gear_core::id::{Epoch, Token};
 use gear_core::time::{Duration, Time, WallTime};
 
 use super::batch::{BatchId, Command, Known, Reply};
+use super::lineage::{ExpectedTable, Lineage};
 use super::staged::{Delivery, Staged};
 use super::state::{SavedBatch, SinkState, WHAT};
 use crate::faults::{BatchFault, Faults};
@@ -58,6 +59,15 @@ pub(crate) struct Batching {
     pub(crate) age: Duration,
 }
 
+/// What a sink with a [lineage](super::lineage) does about it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LineageOptions {
+    /// It keeps a row for each key, so its table is right only with all batches.
+    pub(super) is_copy: bool,
+    pub(super) replaces_rows: bool,
+    pub(super) is_only_task: bool,
+}
+
 /// The size of a segment: the one that is wanted, unless the sink has too little memory for it.
 #[inline]
 pub(crate) fn segment_bytes(wanted: usize, io: &IoQueue) -> usize {
@@ -79,6 +89,9 @@ pub(crate) struct Batches<F> {
     /// See [`Writer::identify`](super::Writer::identify).
     output_id: Option<String>,
     is_restored: bool,
+    pub(super) lineage_options: Option<LineageOptions>,
+    lineage: Option<Lineage>,
+    expected: ExpectedTable,
     /// The id of the last batch that this start has sealed.
     last: BatchId,
     /// Records that are not in a segment yet. Bytes after `buffered` are of a record that failed.
@@ -112,6 +125,9 @@ impl<F: Faults> Batches<F> {
             layout,
             output_id: None,
             is_restored: false,
+            lineage_options: None,
+            lineage: None,
+            expected: ExpectedTable::default(),
             last: BatchId { index: task.index, start, number: 0, epoch: Epoch(0) },
             buffer: Vec::new(),
             buffered: 0,
@@ -144,6 +160,7 @@ impl<F: Faults> Batches<F> {
         for pending in pending {
             self.restore(pending)?;
         }
+        self.open_lineage()?;
         self.queue.make_contiguous().sort_by_key(|batch| batch.id.is_none());
         self.checking = Some(cx.io.submit(self.check_request()));
         self.inherited = self.queue.iter().filter(|batch| batch.id.is_some()).count();
@@ -151,9 +168,38 @@ impl<F: Faults> Batches<F> {
         Ok(())
     }
 
+    /// Continues the lineage of the checkpoint, or begins one.
+    fn open_lineage(&mut self) -> Result<(), String> {
+        let Some(options) = self.lineage_options else { return Ok(()) };
+        let id = mix(self.last.start ^ u64::from(self.last.index));
+        let lineage = match self.lineage {
+            None => Lineage::new(id, options.replaces_rows && !self.is_restored),
+            Some(saved) if self.expected.moved_from.is_some() => saved.renamed(id),
+            Some(saved) => saved,
+        };
+        if lineage.is_replacing() && !options.is_only_task {
+            return Err(format!(
+                "the first copy has not replaced the rows of {} yet; to go on with that, start the \
+                 job with --replace-rows, and without --fresh",
+                self.batching.place
+            ));
+        }
+        self.lineage = Some(lineage);
+        Ok(())
+    }
+
+    fn is_copy(&self) -> bool {
+        self.lineage_options.is_some_and(|options| options.is_copy)
+    }
+
     fn restore(&mut self, pending: &Pending) -> Result<(), String> {
-        let SinkState { place, output_id, layout, forgotten, batches, .. } =
-            SinkState::decode(&pending.bytes)?;
+        let state = SinkState::decode(&pending.bytes)?;
+        if let Some(saved) = state.lineage.filter(|_| self.lineage_options.is_some()) {
+            self.expected.add(saved, &state.links());
+            self.lineage = Some(self.lineage.map_or(saved, |own| own.adopt(saved)));
+        }
+        let SinkState { place, output_id, layout, forgotten, batches, .. } = state;
+        self.expected.moved_from = (place != self.batching.place).then(|| place.clone());
         // Another place may be the same output under a new name. The writer finds that out.
         (self.output_id, self.is_restored) = (output_id, true);
         if place != self.batching.place && !batches.is_empty() {
@@ -164,22 +210,30 @@ impl<F: Faults> Batches<F> {
             ));
         }
         let mut objects = pending.objects.iter().skip(forgotten as usize).cloned();
-        for SavedBatch { id, layout: own, segments: count } in batches {
+        for SavedBatch { id, link, layout: own, segments: count } in batches {
             let segments =
                 Segment::restore(&mut objects, count).ok_or_else(|| versioned::damaged(WHAT))?;
             // A batch that was open stays apart: this start may encode records in another way.
             let layout = Some(own.unwrap_or_else(|| layout.clone()));
             if id.is_some() || !F::has_batch_fault(BatchFault::DropOpenBatch) {
-                self.queue.push_back(Staged { id, layout, segments, due: None });
+                self.queue.push_back(Staged { id, link, layout, segments, due: None });
             }
         }
         Ok(())
     }
 
     fn check_request(&self) -> gear_core::effect::IoRequest {
-        let known = Known { is_restored: self.is_restored, output_id: self.output_id.as_deref() };
-        let command = Command { batch: None, layout: &self.layout, known, memory: None };
-        command.request(&self.batching.service, Blob::default())
+        let replaces_rows = self.lineage.is_some_and(Lineage::is_replacing);
+        let known = Known {
+            is_restored: self.is_restored,
+            replaces_rows,
+            output_id: self.output_id.as_deref(),
+        };
+        let command =
+            Command { batch: None, layout: &self.layout, known, memory: None, link: None };
+        let expected = self.is_copy().then(|| postcard::to_allocvec(&self.expected));
+        let body = expected.map(|it| Blob::from(it.expect("postcard encodes numbers and texts")));
+        command.request(&self.batching.service, body.unwrap_or_default())
     }
 
     /// After scaling, another task may get the newer records of a key. It cannot deliver them
@@ -268,12 +322,10 @@ impl<F: Faults> Batches<F> {
         if last || is_due || self.open_bytes == 0 {
             self.close(cx);
         }
-        for batch in self.queue.iter_mut().filter(|batch| batch.id.is_none()) {
-            self.last = BatchId { number: self.last.number + 1, epoch, ..self.last };
-            batch.id = Some(self.last);
-        }
+        self.seal(epoch, cx);
         let saved = |batch: &Staged| SavedBatch {
             id: batch.id,
+            link: batch.link,
             layout: batch.layout.clone(),
             segments: batch.segments.len() as u32,
         };
@@ -282,15 +334,39 @@ impl<F: Faults> Batches<F> {
             self.commit(epoch, cx);
         }
         let (place, layout) = (self.batching.place.clone(), self.layout.clone());
-        let output_id = self.output_id.clone();
-        SinkState { epoch, place, output_id, layout, forgotten: 0, batches }.encode()
+        let (output_id, lineage) = (self.output_id.clone(), self.lineage);
+        SinkState { epoch, place, output_id, lineage, layout, forgotten: 0, batches }.encode()
+    }
+
+    /// Gives the complete batches their ids.
+    fn seal(&mut self, epoch: Epoch, cx: &mut SinkContext<'_>) {
+        // Only a sink that delivers at each epoch, or replaces rows, acts on the end of a backlog.
+        let is_replacing = self.lineage.is_some_and(Lineage::is_replacing);
+        let minds_backlog = is_replacing || self.is_copy() && self.batching.age.is_zero();
+        if minds_backlog
+            && !cx.io.is_backlog()
+            && self.lineage.is_some_and(Lineage::awaits_end_of_backlog)
+        {
+            self.close(cx);
+            if self.queue.back().is_none_or(|batch| batch.id.is_some()) {
+                self.queue.push_back(Staged::default());
+            }
+        }
+        let mut complete = self.queue.iter_mut().filter(|batch| batch.id.is_none()).peekable();
+        while let Some(batch) = complete.next() {
+            self.last = BatchId { number: self.last.number + 1, epoch, ..self.last };
+            // A batch that has ended by its size may end in the middle of anything.
+            let is_backlog = minds_backlog && (cx.io.is_backlog() || complete.peek().is_some());
+            batch.id = Some(self.last);
+            batch.link = self.lineage.as_mut().map(|lineage| lineage.seal(cx.wall, is_backlog));
+        }
     }
 
     /// The batches that a sink state names.
     fn saved_batches(&self) -> impl Iterator<Item = &Staged> {
         let forgets = F::has_batch_fault(BatchFault::ForgetUndelivered);
         let all = self.queue.iter().filter(move |batch| !forgets || batch.due.is_none());
-        all.chain([&self.open]).filter(|batch| !batch.segments.is_empty())
+        all.chain([&self.open]).filter(|batch| !batch.segments.is_empty() || batch.id.is_some())
     }
 
     /// See [`gear_core::api::Sink::objects`].
@@ -329,9 +405,14 @@ impl<F: Faults> Batches<F> {
     fn next_request(&mut self, io: &IoQueue) -> Request {
         let under_way = self.delivery.as_mut().zip(self.queue.front_mut());
         let (delivery, batch) = under_way.expect("the first batch is being delivered");
-        let known = Known { is_restored: self.is_restored, output_id: self.output_id.as_deref() };
+        let replaces_rows = self.lineage.is_some_and(Lineage::is_replacing);
+        let known = Known {
+            is_restored: self.is_restored,
+            replaces_rows,
+            output_id: self.output_id.as_deref(),
+        };
         let memory = io.memory().map(|it| it / MEMORY_PARTS);
-        let command = Command { batch: None, layout: &self.layout, known, memory };
+        let command = Command { batch: None, layout: &self.layout, known, memory, link: None };
         delivery.next_request(batch, &self.batching.service, command)
     }
 
@@ -363,7 +444,11 @@ impl<F: Faults> Batches<F> {
                 return Ok(Answered::Again { request: self.next_request(cx.io), at: cx.now });
             }
             _ if is_delivery => {
-                self.queue.pop_front();
+                let link = self.queue.pop_front().and_then(|batch| batch.link);
+                if link.is_some_and(|it| it.replacement.is_some() && !it.is_backlog) {
+                    let place = &self.batching.place;
+                    cx.io.warn(format!("the first copy has replaced the rows of {place}"));
+                }
                 (self.delivery, self.inherited) = (None, self.inherited.saturating_sub(1));
                 self.deliver_next(cx);
             }

@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod batches;
+pub(crate) mod lineage;
 mod staged;
 pub(crate) mod state;
 
@@ -10,19 +11,20 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gear_core::api::Record;
 use gear_core::api::driver::{Connection, Driver};
 use gear_core::api::record::Meta;
 use gear_core::api::sink::{
     Answered, ObjectRef, Pending, Sink, SinkConnector, SinkContext, SinkTask, Waiting,
 };
+use gear_core::api::{Files, Record};
 use gear_core::effect::IoError;
 use gear_core::id::{Epoch, Token};
 
 use super::{Failure, Refused};
 use crate::faults::{Faults, NoFaults};
 use batch::{Batch, Command, Known, Reply};
-use batches::{Batches, Batching};
+use batches::{Batches, Batching, LineageOptions};
+use lineage::{ExpectedTable, LineagePoint};
 use state::SinkState;
 
 /// Default size of a batch, in bytes: less than most servers accept in one request.
@@ -42,6 +44,16 @@ const REPLAY_IS_OUT_OF_ORDER: &str = "replayed records replace the rows of their
 pub trait Writer: Send + Sync + 'static {
     /// The records that it writes.
     type In: Record;
+
+    /// True if its output keeps the stamp of each batch's link, and it follows `--replace-rows`.
+    #[doc(hidden)]
+    const HAS_LINEAGE: bool = false;
+
+    /// Stops if the output lacks a batch of a lineage up to this one. Returns its last stamp.
+    #[doc(hidden)]
+    fn verify(&self, delivered: LineagePoint) -> impl Future<Output = Result<u64, Failure>> {
+        async move { Ok(delivered.stamp) }
+    }
 
     /// The address of the output, such as a URL and a table. Messages show it, so leave secrets
     /// out. A process keeps one writer for each place, and gives it the batches of all sinks with
@@ -101,6 +113,7 @@ pub fn sink<W: Writer>(writer: W) -> KitSink<W> {
         is_transactional: true,
         needs_order: false,
         needs_one_task: false,
+        replaces_rows: false,
         faults: PhantomData,
     }
 }
@@ -112,6 +125,7 @@ pub struct KitSink<W, F = NoFaults> {
     is_transactional: bool,
     needs_order: bool,
     needs_one_task: bool,
+    replaces_rows: bool,
     faults: PhantomData<fn() -> F>,
 }
 
@@ -177,6 +191,7 @@ impl<W: Writer, F: Faults> KitSink<W, F> {
             is_transactional,
             needs_order,
             needs_one_task,
+            replaces_rows: self.replaces_rows,
             faults: PhantomData,
         }
     }
@@ -193,7 +208,12 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
 
     fn sink(&self, task: &SinkTask) -> KitWriter<W, F> {
         let writer = Arc::clone(&self.driver.writer);
-        let batches = Batches::new(self.batching.clone(), writer.layout(), task);
+        let mut batches = Batches::new(self.batching.clone(), writer.layout(), task);
+        batches.lineage_options = W::HAS_LINEAGE.then_some(LineageOptions {
+            is_copy: self.needs_order,
+            replaces_rows: self.replaces_rows,
+            is_only_task: task.parallelism == 1,
+        });
         KitWriter { writer, batches, warns_of_replay: self.needs_order }
     }
 
@@ -206,7 +226,13 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
     }
 
     fn needs_one_task(&self) -> bool {
-        self.needs_one_task
+        // Otherwise one task could delete old rows that another one has just written.
+        self.needs_one_task || self.replaces_rows
+    }
+
+    fn replace_rows(&mut self) -> bool {
+        self.replaces_rows = W::HAS_LINEAGE && self.needs_order;
+        self.replaces_rows
     }
 
     fn driver(&self) -> Option<Arc<dyn Driver>> {
@@ -222,7 +248,12 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
     }
 
     fn inherit(&self, state: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
-        SinkState::inherit(state, &self.batching.place, visible)
+        match SinkState::inherit(state, &self.batching.place, visible)? {
+            None if W::HAS_LINEAGE && self.needs_order => {
+                SinkState::without_output(state).map(Some)
+            }
+            inherited => Ok(inherited),
+        }
     }
 
     fn forget_visible(&self, state: &[u8]) -> Result<Vec<u8>, String> {
@@ -245,6 +276,14 @@ impl<W, F> fmt::Debug for KitWriter<W, F> {
 
 impl<W: Writer, F: Faults> Sink for KitWriter<W, F> {
     type In = W::In;
+
+    fn check(&mut self, _: &[Pending], restored: Epoch, _: &mut dyn Files) -> Result<bool, String> {
+        if let Some(options) = &mut self.batches.lineage_options {
+            // A sink that joins a running job gets no first copy.
+            options.replaces_rows &= restored == Epoch(0);
+        }
+        Ok(true)
+    }
 
     fn open(&mut self, pending: &[Pending], cx: &mut SinkContext<'_>) -> Result<(), String> {
         self.batches.open(pending, cx)
@@ -363,12 +402,16 @@ impl<W: Writer> Connection for Deliverer<W> {
     fn call(&mut self, command: &[u8], body: &[u8]) -> Result<Vec<u8>, IoError> {
         let command = Command::decode(&self.name, command)?;
         let called = crate::kit::call(self.timeout, async {
-            match &command.batch(body) {
-                Some(batch) => self.writer.deliver(batch).await.map(|()| None),
-                None => self.writer.identify(command.known).await,
+            if let Some(batch) = &command.batch(body) {
+                return self.writer.deliver(batch).await.map(|()| (None, None));
             }
+            let output_id = self.writer.identify(command.known).await?;
+            // The check of a sink without a lineage has no body.
+            let expected: ExpectedTable = postcard::from_bytes(body).unwrap_or_default();
+            Ok((output_id, expected.compare(&*self.writer).await?))
         });
-        let output_id = called.map_err(|failure| failure.into_io_error(&self.name))?;
-        Ok(Reply { warnings: self.writer.take_warnings(), output_id }.encode())
+        let (output_id, warning) = called.map_err(|failure| failure.into_io_error(&self.name))?;
+        let warnings = self.writer.take_warnings().into_iter().chain(warning).collect();
+        Ok(Reply { warnings, output_id }.encode())
     }
 }

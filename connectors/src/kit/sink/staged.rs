@@ -6,6 +6,7 @@ use gear_core::id::Token;
 use gear_core::time::Time;
 
 use super::batch::{BatchId, Command};
+use super::lineage::BatchLink;
 use crate::segment::{Segment, sizes};
 
 /// A batch that has not been delivered.
@@ -13,6 +14,7 @@ use crate::segment::{Segment, sizes};
 pub(super) struct Staged {
     /// `None` until an epoch seals it.
     pub(super) id: Option<BatchId>,
+    pub(super) link: Option<BatchLink>,
     /// `None` stands for the present layout of the sink.
     pub(super) layout: Option<Vec<u8>>,
     pub(super) segments: Vec<Segment>,
@@ -69,7 +71,9 @@ impl Delivery {
         };
         *self = Self::Sent(body.clone());
         let layout = batch.layout.as_deref().unwrap_or(command.layout);
-        Command { batch: batch.id, layout, ..command }.request(service, body).into()
+        Command { batch: batch.id, link: batch.link, layout, ..command }
+            .request(service, body)
+            .into()
     }
 
     pub(super) fn allocated(&self) -> usize {

@@ -4,9 +4,11 @@ use gear_core::id::Epoch;
 use serde::{Deserialize, Serialize};
 
 use super::batch::BatchId;
+use super::lineage::{BatchLink, Lineage};
 use crate::versioned;
 
 pub(crate) const TAG: u8 = b'B';
+const VERSION_WITH_LINEAGE: u8 = 3;
 pub(super) const WHAT: &str = "the saved state of a sink";
 
 /// The batches of a task that may not have been delivered.
@@ -18,6 +20,8 @@ pub(crate) struct SinkState {
     /// What [`Writer::identify`](super::Writer::identify) has found there.
     #[serde(skip)]
     pub(crate) output_id: Option<String>,
+    #[serde(skip)]
+    pub(super) lineage: Option<Lineage>,
     /// The layout of the task's own batches.
     pub(crate) layout: Vec<u8>,
     /// How many objects at the front of those beside this sink state belong to no batch any more.
@@ -30,6 +34,8 @@ pub(crate) struct SinkState {
 pub(super) struct SavedBatch {
     /// `None` if it is not sealed yet.
     pub(super) id: Option<BatchId>,
+    #[serde(skip)]
+    pub(super) link: Option<BatchLink>,
     /// `None` stands for that of the sink state.
     pub(super) layout: Option<Vec<u8>>,
     /// How many of the objects beside the sink state have its records.
@@ -38,12 +44,34 @@ pub(super) struct SavedBatch {
 
 impl SinkState {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        versioned::encode_with_suffix(TAG, self, self.output_id.as_ref())
+        let Some(lineage) = self.lineage else {
+            return versioned::encode_with_suffix(TAG, self, self.output_id.as_ref());
+        };
+        versioned::encode(
+            TAG,
+            VERSION_WITH_LINEAGE,
+            &(self, &self.output_id, lineage, self.links()),
+        )
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let (state, output_id) = versioned::decode_with_suffix(TAG, WHAT, bytes)?;
-        Ok(Self { output_id, ..state })
+        if bytes.get(1) < Some(&VERSION_WITH_LINEAGE) {
+            let (state, output_id) = versioned::decode_with_suffix(TAG, WHAT, bytes)?;
+            return Ok(Self { output_id, ..state });
+        }
+        let (mut state, output_id, lineage, links): (Self, _, _, Vec<_>) =
+            versioned::decode(TAG, VERSION_WITH_LINEAGE, WHAT, bytes)?;
+        state.batches.iter_mut().zip(links).for_each(|(batch, link)| batch.link = link);
+        Ok(Self { output_id, lineage: Some(lineage), ..state })
+    }
+
+    pub(super) fn links(&self) -> Vec<Option<BatchLink>> {
+        self.batches.iter().map(|batch| batch.link).collect()
+    }
+
+    /// What tells a sink at another place that it lacks the earlier output.
+    pub(super) fn without_output(bytes: &[u8]) -> Result<Vec<u8>, String> {
+        Self { output_id: None, batches: Vec::new(), ..Self::decode(bytes)? }.encode()
     }
 
     /// The sink state of an epoch whose sealed batches have all been delivered.

@@ -56,6 +56,14 @@ pub trait Reader: Send + Sync + Sized + 'static {
         false
     }
 
+    /// True if the records up to a position are only a part of the rows that the server has.
+    /// `--replace-rows` deletes old rows when that is over. With `None`, it does so when the reader
+    /// first waits, so rows can be missing for a while.
+    fn is_in_snapshot(&self, position: Option<&Self::Position>) -> Option<bool> {
+        let _ = position;
+        None
+    }
+
     /// True if it keeps values by key with [`Output::set_state`]. It must have one partition.
     #[doc(hidden)]
     fn keeps_state(&self) -> bool {

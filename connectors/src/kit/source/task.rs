@@ -284,6 +284,13 @@ impl<R: Reader> Source for KitReader<R> {
         !self.parts.iter().any(|part| part.is_away())
     }
 
+    fn is_in_snapshot(&self) -> Option<bool> {
+        let mut read = self.parts.iter().filter(|part| !matches!(part.state, State::Done));
+        read.try_fold(false, |any, it| {
+            Some(any | self.reader.is_in_snapshot(it.position.as_ref())?)
+        })
+    }
+
     fn is_unread(&self, partition: u32) -> bool {
         self.parts.get(partition as usize).is_some_and(Part::is_away)
     }

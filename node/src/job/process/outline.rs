@@ -8,9 +8,10 @@ use clap::{Arg, ArgAction, Args as _, Command};
 use serde::{Deserialize, Serialize};
 
 use super::describe::{is_asked, print_answer};
-#[cfg(feature = "server")]
 use crate::cluster::supervisor::ask::{DESCRIBE_TIMEOUT, ask_json};
 use crate::job::options::RuntimeOptions;
+#[cfg(feature = "server")]
+use crate::job::replace_rows;
 
 /// The value of [`DESCRIBE`](super::DESCRIBE) that asks for the outline. Earlier versions describe
 /// the job instead.
@@ -19,7 +20,7 @@ const OUTLINE: &str = "outline";
 const MARK: &str = "gear-outline: ";
 /// The runtime's options that have an effect on a cluster. For the others, nodes or
 /// `gear-node submit` have options of their own.
-const ON_CLUSTER: [&str; 8] = [
+const ON_CLUSTER: [&str; 9] = [
     "parallelism",
     "parallelism_of",
     "key_groups",
@@ -28,6 +29,7 @@ const ON_CLUSTER: [&str; 8] = [
     "on_bad_record",
     "drop_state",
     "fall_back",
+    replace_rows::ID,
 ];
 
 /// The outline of a job, from its binary.
@@ -96,7 +98,7 @@ impl JobOption {
         let shown = of.get_arguments().filter(|argument| !argument.is_hide_set());
         let options = shown.filter_map(|argument| {
             let id = argument.get_id().as_str();
-            let is_runtime = runtime.contains(id);
+            let is_runtime = runtime.contains(id) || id == replace_rows::ID;
             let matters = !is_runtime || ON_CLUSTER.contains(&id);
             matters.then(|| Self::new(argument, is_runtime))
         });

@@ -1,6 +1,8 @@
 //! The checks catch planted bugs, and a sink keeps its bounds. The scenario `kit` of the simulator
 //! tests the protocol with faults.
 
+mod lineage;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -216,16 +218,16 @@ fn the_check_of_a_source_finds_a_position_that_is_confirmed_too_early() {
 }
 
 /// A task of a sink, with its checkpoint store and its driver.
-struct Task {
-    writer: KitWriter<Server>,
+struct Task<W = Server> {
+    writer: KitWriter<W>,
     connection: Box<dyn Connection>,
     io: IoQueue,
     store: BTreeMap<String, Blob>,
     now: Time,
 }
 
-impl Task {
-    fn new(sink: &KitSink<Server>) -> Self {
+impl<W: Writer<In = u64>> Task<W> {
+    fn new(sink: &KitSink<W>) -> Self {
         let (app, name) = ("app".into(), "out".into());
         let task = SinkTask { app, name, index: 0, parallelism: 1, attempt: Attempt(1) };
         let connection = sink.driver().unwrap().connect().unwrap();
@@ -234,10 +236,7 @@ impl Task {
     }
 
     /// Calls the writer, and then carries out what is due.
-    fn call<T>(
-        &mut self,
-        call: impl FnOnce(&mut KitWriter<Server>, &mut SinkContext<'_>) -> T,
-    ) -> T {
+    fn call<T>(&mut self, call: impl FnOnce(&mut KitWriter<W>, &mut SinkContext<'_>) -> T) -> T {
         let Self { writer, connection, io, store, now } = self;
         let cx = &mut SinkContext { now: *now, wall: WallTime(now.0 as i64 / 1_000), io };
         let result = call(writer, cx);

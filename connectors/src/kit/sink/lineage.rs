@@ -1,0 +1,159 @@
+//! Tells whether a table is as a sink has left it.
+//!
+//! The batches of one task form a *lineage*, across all of its starts. Each has a growing *stamp*,
+//! and the table keeps the last one with its rows. If the table has a lower stamp than the job has
+//! delivered, it was restored, rolled back or made again. If it has a higher one than the job has
+//! sealed, the job has gone back to a savepoint.
+//!
+//! Checkpoints have the types here, so their encoding must not change.
+
+use gear_core::time::{EventTime, WallTime};
+use serde::{Deserialize, Serialize};
+
+use super::Writer;
+use crate::kit::Failure;
+
+/// The one step that makes a copy right again.
+pub const REPAIR: &str = "start the job with `--fresh --replace-rows` (on a cluster, as a new app \
+    with `--replace-rows`), which leaves exactly the job's rows in the tables that it upserts";
+
+/// A point in a lineage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LineagePoint {
+    /// Drawn by a task that starts without state.
+    pub lineage: u64,
+    /// When a batch was sealed, in microseconds; 0 before the first one. A count would come again
+    /// after a start from a savepoint.
+    pub stamp: u64,
+}
+
+impl LineagePoint {
+    /// The name under which a table keeps its stamp.
+    #[must_use]
+    pub fn name(self) -> String {
+        format!("lineage-{:016x}", self.lineage)
+    }
+
+    /// Its time, for messages.
+    #[must_use]
+    pub const fn time(self) -> EventTime {
+        EventTime::from_seconds((self.stamp / 1_000_000).cast_signed())
+    }
+}
+
+/// What a batch has to do with `--replace-rows`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Replacement {
+    /// The rows that the table has before this batch are to go.
+    Begins,
+    /// An earlier batch has begun it.
+    Continues,
+}
+
+/// The place of a batch in its lineage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BatchLink {
+    /// The table must have got this far.
+    pub previous: LineagePoint,
+    /// Its own, which the table keeps with its rows.
+    pub stamp: u64,
+    /// The first batch that is not of a backlog ends it.
+    pub replacement: Option<Replacement>,
+    /// Other rows of the table may be stale. A later batch, if need be an empty one, ends that.
+    pub is_backlog: bool,
+}
+
+/// The end of the lineage of a task.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage {
+    sealed: LineagePoint,
+    /// That of the next batch.
+    replacement: Option<Replacement>,
+    /// The last batch was of a backlog.
+    is_backlog: bool,
+}
+
+impl Lineage {
+    /// One without batches.
+    #[must_use]
+    pub fn new(id: u64, replaces_rows: bool) -> Self {
+        let replacement = replaces_rows.then_some(Replacement::Begins);
+        Self { sealed: LineagePoint { lineage: id, stamp: 0 }, replacement, is_backlog: false }
+    }
+
+    pub(super) const fn is_replacing(self) -> bool {
+        self.replacement.is_some()
+    }
+
+    /// True if the table has to hear of the end of a backlog, whether or not records come.
+    pub(super) const fn awaits_end_of_backlog(self) -> bool {
+        self.is_backlog || self.is_replacing()
+    }
+
+    /// Takes over what a task that no longer exists has owed the table.
+    pub(super) const fn adopt(self, other: Self) -> Self {
+        Self { is_backlog: self.is_backlog || other.is_backlog, ..self }
+    }
+
+    /// The same under a new name, for another place.
+    pub(super) const fn renamed(self, id: u64) -> Self {
+        Self { sealed: LineagePoint { lineage: id, stamp: 0 }, ..self }
+    }
+
+    /// Adds a batch.
+    pub fn seal(&mut self, now: WallTime, is_backlog: bool) -> BatchLink {
+        let Self { sealed: previous, replacement, .. } = *self;
+        let stamp = u64::try_from(now.0).unwrap_or(0).max(previous.stamp.saturating_add(1));
+        (self.sealed.stamp, self.is_backlog) = (stamp, is_backlog);
+        self.replacement = replacement.filter(|_| is_backlog).and(Some(Replacement::Continues));
+        BatchLink { previous, stamp, replacement, is_backlog }
+    }
+}
+
+/// What a task that resumes expects of its table.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct ExpectedTable {
+    /// For each lineage of the checkpoint: its last delivered batch, and its last sealed stamp.
+    lineages: Vec<(LineagePoint, u64)>,
+    /// The place of the checkpoint, if the sink has another one now.
+    pub(super) moved_from: Option<String>,
+}
+
+impl ExpectedTable {
+    /// Adds a saved lineage, with the batches that may not have been delivered.
+    pub(super) fn add(&mut self, Lineage { sealed, .. }: Lineage, waiting: &[Option<BatchLink>]) {
+        let first = waiting.iter().flatten().find(|it| it.previous.lineage == sealed.lineage);
+        self.lineages.push((first.map_or(sealed, |it| it.previous), sealed.stamp));
+    }
+
+    /// Stops if the table has lost batches. The other differences can be intended, so they give a
+    /// warning.
+    pub(super) async fn compare(&self, writer: &impl Writer) -> Result<Option<String>, Failure> {
+        let (place, mut warning) = (writer.place(), None);
+        let moved = self.moved_from.as_ref().map(|earlier| {
+            format!(
+                "up to its checkpoint or savepoint, the job has written to {earlier}. If {place} \
+                 is another table, it gets only later changes; for all rows, {REPAIR}"
+            )
+        });
+        for (delivered, sealed) in &self.lineages {
+            match writer.verify(*delivered).await {
+                Ok(stamp) if stamp > *sealed => {
+                    warning = Some(format!(
+                        "{place} is ahead of the job, which has gone back to an older savepoint or \
+                         checkpoint: the table has changes until {}. Unless the source sends all \
+                         of them again, wrong rows stay; to repair that, {REPAIR}",
+                        LineagePoint { stamp, ..*delivered }.time()
+                    ));
+                }
+                Ok(_) => {}
+                Err(failure) if failure.is_final() && moved.is_some() => return Ok(moved),
+                Err(failure) => return Err(failure),
+            }
+        }
+        // The state of a release has no lineage by which to know the table under another name.
+        Ok(warning.or(moved.filter(|_| self.lineages.is_empty())))
+    }
+}

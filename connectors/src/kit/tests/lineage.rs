@@ -1,0 +1,114 @@
+//! A copy is compared with the lineage of its sink, and its rows are replaced when asked.
+
+use super::*;
+use crate::internal::{BatchLink, LineagePoint, Replacement};
+
+/// A table that keeps only the links of its batches.
+#[derive(Clone, Default)]
+struct Table(Arc<Mutex<Vec<BatchLink>>>, &'static str);
+
+impl Writer for Table {
+    type In = u64;
+    const HAS_LINEAGE: bool = true;
+
+    fn place(&self) -> String {
+        self.1.into()
+    }
+
+    fn encode(&self, number: &u64, out: &mut Vec<u8>) -> Result<(), Refused> {
+        out.extend(number.to_le_bytes());
+        Ok(())
+    }
+
+    async fn verify(&self, delivered: LineagePoint) -> Result<u64, Failure> {
+        let links = self.0.lock().unwrap();
+        let last = links.iter().rfind(|it| it.previous.lineage == delivered.lineage);
+        let stamp = last.map_or(0, |it| it.stamp);
+        if stamp < delivered.stamp { Err(Failure::stop("it has lost rows")) } else { Ok(stamp) }
+    }
+
+    async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
+        let mut links = self.0.lock().unwrap();
+        let new = batch.link().filter(|link| !links.contains(link));
+        links.extend(new);
+        Ok(())
+    }
+}
+
+impl Table {
+    fn sink(&self) -> KitSink<Self> {
+        sink(self.clone()).in_order()
+    }
+
+    fn roles(&self) -> Vec<(Option<Replacement>, bool)> {
+        self.0.lock().unwrap().iter().map(|it| (it.replacement, it.is_backlog)).collect()
+    }
+}
+
+/// Starts at this second, from a savepoint whose output is visible.
+fn start(sink: &KitSink<Table>, second: u64, saved: Option<&Pending>) -> Task<Table> {
+    let inherit = |it: &Pending| {
+        Some(Pending { bytes: sink.inherit(&it.bytes, true).unwrap()?, ..it.clone() })
+    };
+    let mut task = Task { now: Time::ZERO + seconds(second), ..Task::new(sink) };
+    task.call(|writer, cx| writer.open(saved.and_then(inherit).as_slice(), cx)).unwrap();
+    task
+}
+
+fn said(mut task: Task<Table>) -> String {
+    task.io.take_warnings().concat()
+}
+
+#[test]
+fn a_table_that_is_behind_stops_the_job_and_one_that_is_ahead_or_another_one_warns() {
+    let table = Table::default();
+    let mut task = start(&table.sink(), 0, None);
+    let (empty, older, newer) = (task.epoch(1, []), task.epoch(2, [1]), task.epoch(3, [2]));
+    // A start that writes nothing still passes the lineage on.
+    let newer = start(&table.sink(), 10, Some(&newer)).epoch(4, []);
+    assert_eq!(said(start(&table.sink(), 20, Some(&newer))), "");
+    assert_eq!(said(start(&Table(Arc::clone(&table.0), "alias").sink(), 20, Some(&newer))), "");
+    let other = said(start(&Table(Arc::default(), "other").sink(), 20, Some(&newer)));
+    assert!(other.contains("only later changes") && other.contains("--replace-rows"), "{other}");
+    for saved in [&empty, &older] {
+        assert!(said(start(&table.sink(), 20, Some(saved))).contains("is ahead of the job"));
+    }
+    let fork = start(&table.sink(), 30, Some(&older)).epoch(3, [3]);
+    assert_eq!(said(start(&table.sink(), 40, Some(&fork))), "");
+    assert!(said(start(&table.sink(), 40, Some(&newer))).contains("is ahead of the job"));
+    table.0.lock().unwrap().pop();
+    assert!(complaint(|| drop(start(&table.sink(), 50, Some(&fork)))).contains("has lost rows"));
+}
+
+#[test]
+fn a_replacement_outlasts_restarts_ends_with_the_backlog_and_happens_once() {
+    let table = Table::default();
+    let mut sink = table.sink().batch_bytes(16).batch_after(seconds(99));
+    assert!(sink.replace_rows() && sink.needs_one_task());
+    let mut task = start(&sink, 0, None);
+    task.io.set_backlog(true);
+    let saved = task.epoch(1, [1, 2]);
+    let saved = start(&table.sink().batch_bytes(16), 10, Some(&saved)).epoch(2, [3, 4, 5]);
+    start(&sink, 20, Some(&saved)).epoch(3, [6, 7]);
+    let (begins, continues) = (Some(Replacement::Begins), Some(Replacement::Continues));
+    assert_eq!(
+        table.roles(),
+        [(begins, true), (continues, true), (continues, false), (None, false)]
+    );
+    start(&sink, 30, None).epoch(1, []);
+    assert_eq!(table.roles()[4..], [(begins, false)], "a source without rows empties the table");
+}
+
+#[test]
+fn the_end_of_a_backlog_is_delivered_without_a_record_also_after_a_crash() {
+    let table = Table::default();
+    let mut task = start(&table.sink(), 0, None);
+    task.io.set_backlog(true);
+    task.epoch(1, [1]);
+    task.io.set_backlog(false);
+    let bytes = task.call(|writer, cx| writer.prepare(Epoch(2), false, cx)).unwrap();
+    let mut task = Task::new(&table.sink());
+    task.call(|it, cx| it.open(&[Pending { index: 0, bytes, objects: Vec::new() }], cx)).unwrap();
+    task.epoch(3, []);
+    assert_eq!((table.roles(), said(task)), (vec![(None, true), (None, false)], String::new()));
+}
