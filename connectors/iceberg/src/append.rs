@@ -3,15 +3,17 @@
 use gear_connectors::kit::Failure;
 
 use super::commit::{Attempt, Counts, Proposal, Transactions, commit};
+use super::lineage::LastCommit;
 use super::manifest::Format;
 use super::merge::Merged;
 use super::storage;
 use super::target::Delivery;
 
+/// Also says how the table has lost earlier rows, if it has. Its owner may have wanted that.
 pub(crate) async fn append(
     catalog: &impl Transactions,
     delivery: &Delivery<'_>,
-) -> Result<(), Failure> {
+) -> Result<Option<String>, Failure> {
     let Delivery { table, mark, files, staged, .. } = *delivery;
     let name = mark.new_name();
     let stored = files.store(staged, &format!("{}/{name}", table.folder("data"))).await?;
@@ -25,9 +27,15 @@ pub(crate) async fn append(
         bytes: stored.iter().map(|file| file.bytes).sum(),
         ..Counts::default()
     };
+    // With several tasks this loads all snapshots, which would make conflicts likely within a try.
+    let loss = match mark.link.zip(catalog.find().await?) {
+        Some((link, now)) => LastCommit::of(&now, link.previous).loss(catalog, &now).await?,
+        None => None,
+    };
     let mut merged: Option<Merged> = None;
     let propose = async |attempt: &Attempt| {
         let Attempt { table, manifests: present, id, sequence } = attempt;
+        mark.check_previous(table)?;
         // A merge takes long enough to cause a conflict, so it is kept for the next try.
         if !merged.as_ref().is_some_and(|it| it.fits(present)) {
             merged = Merged::of(table, &format, present, &format!("{prefix}-{id:x}")).await?;
@@ -37,5 +45,5 @@ pub(crate) async fn append(
         let manifests = own.map(|it| it.added_by(*id, *sequence)).chain(kept.cloned()).collect();
         Ok(Some(Proposal { operation: "append", manifests, added, removed: Counts::default() }))
     };
-    commit(catalog, table, Some(mark), propose).await.map(drop)
+    commit(catalog, table, Some(mark), propose).await.map(|_| loss)
 }

@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, SystemTime};
 
+use gear_connectors::internal::{BatchLink, REPAIR, Replacement};
 use gear_connectors::kit::Failure;
 use serde_json::{Value, json};
 
 use super::manifest::{self, Listed};
-use super::metadata::{MAIN, Metadata};
-use super::{container, storage};
+use super::metadata::{Branches, MAIN, Metadata, REPLACEMENT};
+use super::{container, lineage, storage};
 
 /// After this many conflicts the kit warns, and the delivery begins again.
 const CONFLICTS_MAX: u64 = 50;
@@ -49,7 +50,7 @@ pub(crate) trait Transactions {
             Some(uuid) => Failure::stop(format_args!(
                 "the job has written to the table with the UUID {uuid}, which was dropped or has \
                  another name, and a new one would get only later changes; restore that table, \
-                 name it in the job, or start over with --fresh"
+                 name it in the job, or {REPAIR}"
             )),
             None => {
                 Failure::stop("the table does not exist; correct its name, or call `.create()`")
@@ -69,6 +70,7 @@ pub(crate) trait Transactions {
 pub(crate) struct Mark {
     pub(crate) writer: String,
     pub(crate) batch: u64,
+    pub(crate) link: Option<BatchLink>,
 }
 
 impl Mark {
@@ -90,7 +92,33 @@ impl Mark {
     }
 
     /// True if the table has the batch.
-    pub(crate) fn is_in(&self, table: &Metadata) -> Result<bool, Failure> {
+    pub(crate) fn is_in(&self, table: &Metadata) -> bool {
+        table.property::<u64>(&self.property()) >= Some(self.batch)
+    }
+
+    pub(crate) fn replacement(&self) -> Option<Replacement> {
+        self.link?.replacement
+    }
+
+    /// What the commit of the batch changes besides the rows.
+    fn updates(&self, Attempt { table, id, sequence, .. }: &Attempt) -> Vec<Value> {
+        let mut properties = BTreeMap::from([(self.property(), self.batch.to_string())]);
+        properties.extend(self.link.map(|link| lineage::property(link, *id, *sequence)));
+        let mut updates = vec![json!({"action": "set-properties", "updates": properties})];
+        if self.replacement().is_some() && !table.branches.writes_replacement {
+            // Earlier jobs must not go on with rows that are not theirs.
+            let all = table.properties.keys().filter(|it| it.starts_with(lineage::PREFIX));
+            let others = Vec::from_iter(all.filter(|it| !properties.contains_key(*it)));
+            let removal = json!({"action": "remove-properties", "removals": others});
+            updates.extend(others.first().map(|_| removal));
+            let removal = json!({"action": "remove-snapshot-ref", "ref-name": REPLACEMENT});
+            updates.extend(table.head(REPLACEMENT).map(|_| removal));
+        }
+        updates
+    }
+
+    /// Stops if the table lacks the batch before, of the same start.
+    pub(crate) fn check_previous(&self, table: &Metadata) -> Result<(), Failure> {
         let (name, next) = (self.property(), self.batch);
         let last = table.property::<u64>(&name).unwrap_or(0);
         if last < next - 1 {
@@ -101,7 +129,7 @@ impl Mark {
                 next - 1
             )));
         }
-        Ok(last >= next)
+        Ok(())
     }
 }
 
@@ -152,7 +180,7 @@ pub(crate) async fn commit(
     for conflicts in 0..CONFLICTS_MAX {
         // Making the files takes long, so the table is read again even before the first try.
         let table = reload().await?;
-        if mark.map_or(Ok(false), |it| it.is_in(&table))? {
+        if mark.is_some_and(|it| it.is_in(&table)) {
             return Ok(false);
         }
         let (id, sequence) = ((random() >> 1).cast_signed(), table.last_sequence_number + 1);
@@ -177,7 +205,7 @@ pub(crate) async fn commit(
 
 /// The manifests of the present snapshot.
 pub(crate) async fn manifests(table: &Metadata) -> Result<Vec<Listed>, Failure> {
-    let Some(url) = table.main().map(|it| &it.manifest_list) else { return Ok(Vec::new()) };
+    let Some(url) = table.present().map(|it| &it.manifest_list) else { return Ok(Vec::new()) };
     let list = container::read(&storage::read(url).await?);
     list.map_err(|reason| Failure::stop(format_args!("{url}: {reason}")))
 }
@@ -196,7 +224,8 @@ fn summary(table: &Metadata, proposal: &Proposal) -> BTreeMap<String, String> {
         let changes = [("added", more), (gone, fewer)].into_iter().filter(|it| it.1 != 0);
         summary.extend(changes.map(|(how, count)| (format!("{how}-{what}"), count.to_string())));
         let name = format!("total-{what}");
-        let before = table.main().map_or(Some(0), |it| it.summary.get(&name)?.parse::<i64>().ok());
+        let before =
+            table.present().map_or(Some(0), |it| it.summary.get(&name)?.parse::<i64>().ok());
         summary.extend(before.map(|it| (name, it.saturating_add(more - fewer).to_string())));
     }
     summary
@@ -209,7 +238,7 @@ async fn change(
     mark: Option<&Mark>,
 ) -> Result<Value, Failure> {
     let Attempt { ref table, id, sequence, .. } = *attempt;
-    let parent = table.main();
+    let parent = table.present();
     let parent_id = json!(parent.map(|it| it.snapshot_id));
     let header = [
         ("snapshot-id", id.to_string()),
@@ -231,21 +260,21 @@ async fn change(
     if parent.is_some() {
         snapshot["parent-snapshot-id"] = parent_id;
     }
-    let mut branch = table.settings_of(MAIN).as_object().cloned().unwrap_or_default();
-    let moved = [("action", "set-snapshot-ref"), ("ref-name", "main"), ("type", "branch")];
+    let name = if table.branches.writes_replacement { REPLACEMENT } else { MAIN };
+    let mut branch = table.settings_of(name).as_object().cloned().unwrap_or_default();
+    let moved = [("action", "set-snapshot-ref"), ("ref-name", name), ("type", "branch")];
     branch.extend(moved.map(|(name, text)| (name.to_owned(), text.into())));
     branch.insert("snapshot-id".into(), id.into());
     let mut updates = vec![json!({"action": "add-snapshot", "snapshot": snapshot}), branch.into()];
-    let properties = mark.map(|it| json!({it.property(): it.batch.to_string()}));
-    updates.extend(properties.map(|it| json!({"action": "set-properties", "updates": it})));
+    updates.extend(mark.into_iter().flat_map(|mark| mark.updates(attempt)));
     Ok(json!({"requirements": requirements(table), "updates": updates}))
 }
 
 /// Lets a change fail if the table has been replaced, or has another snapshot by then.
 pub(crate) fn requirements(table: &Metadata) -> Value {
-    let id = table.main().map(|it| it.snapshot_id);
-    json!([
-        {"type": "assert-table-uuid", "uuid": table.table_uuid},
-        {"type": "assert-ref-snapshot-id", "ref": MAIN, "snapshot-id": id},
-    ])
+    let branches =
+        [MAIN].into_iter().chain((table.branches != Branches::default()).then_some(REPLACEMENT));
+    let is_unmoved = |name| json!({"type": "assert-ref-snapshot-id", "ref": name, "snapshot-id": table.head(name)});
+    let is_same = json!({"type": "assert-table-uuid", "uuid": table.table_uuid});
+    [is_same].into_iter().chain(branches.map(is_unmoved)).collect()
 }

@@ -10,6 +10,15 @@ use super::schema::Type;
 
 /// The branch that readers see.
 pub(crate) const MAIN: &str = "main";
+/// The branch that exists while a first copy [replaces](super::replacement) the rows.
+pub(crate) const REPLACEMENT: &str = "gear_replacement";
+
+/// Where a commit finds its parent, and which branch it moves. By default both are `main`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Branches {
+    pub(crate) reads_replacement: bool,
+    pub(crate) writes_replacement: bool,
+}
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -31,6 +40,8 @@ pub(crate) struct Metadata {
     #[serde(default)]
     refs: Value,
     current_snapshot_id: Option<i64>,
+    #[serde(skip)]
+    pub(crate) branches: Branches,
 }
 
 #[derive(Debug, Deserialize)]
@@ -57,8 +68,7 @@ impl Metadata {
             ));
         }
         // A new list without the present files would take them out of the table.
-        let lacks_snapshot =
-            self.current_snapshot_id.is_some_and(|id| id != -1) && self.main().is_none();
+        let lacks_snapshot = self.head(MAIN).is_some() && self.present().is_none();
         if lacks_snapshot || self.schema().is_null() || self.spec().is_null() {
             return Err(
                 "the catalog has not sent the table's snapshot, schema or partitions".into()
@@ -98,9 +108,25 @@ impl Metadata {
         Partition::all(self.spec_of(spec), &Vec::from_iter(columns), &[])
     }
 
-    /// The present snapshot.
-    pub(crate) fn main(&self) -> Option<&Snapshot> {
-        self.snapshot(self.current_snapshot_id?)
+    pub(crate) fn on(self, branches: Branches) -> Self {
+        Self { branches, ..self }
+    }
+
+    /// The id of the snapshot of a branch.
+    pub(crate) fn head(&self, branch: &str) -> Option<i64> {
+        match branch {
+            MAIN => self.current_snapshot_id.filter(|id| *id != -1),
+            _ => self.settings_of(branch)["snapshot-id"].as_i64(),
+        }
+    }
+
+    /// The present snapshot of the branch that is read.
+    pub(crate) fn present(&self) -> Option<&Snapshot> {
+        self.snapshot(self.head(if self.branches.reads_replacement {
+            REPLACEMENT
+        } else {
+            MAIN
+        })?)
     }
 
     pub(crate) fn snapshot(&self, id: i64) -> Option<&Snapshot> {
@@ -110,7 +136,7 @@ impl Metadata {
     /// The present snapshot, its parent and so on, as far as they are known.
     pub(crate) fn ancestors(&self) -> impl Iterator<Item = &Snapshot> {
         let mut all = BTreeMap::from_iter(self.snapshots.iter().map(|it| (it.snapshot_id, it)));
-        std::iter::successors(self.main(), move |it| all.remove(&it.parent_snapshot_id?))
+        std::iter::successors(self.present(), move |it| all.remove(&it.parent_snapshot_id?))
     }
 
     /// The names of the branches and tags.

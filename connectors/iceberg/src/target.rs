@@ -5,13 +5,15 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use gear_connectors::internal::avro::Typed;
-use gear_connectors::internal::{dropped_columns, http};
+use gear_connectors::internal::{LineagePoint, REPAIR, dropped_columns, http};
 use gear_connectors::kit::{Batch, Failure, Known};
 
 use super::catalog::Session;
 use super::commit::{Mark, Transactions, now_ms};
 use super::data::Files;
-use super::metadata::Metadata;
+use super::lineage::LastCommit;
+use super::metadata::{Metadata, REPLACEMENT};
+use super::replacement::BranchView;
 use super::staged::{self, Layout};
 use super::upsert::{self, Key, Listing};
 use super::{Table, append, expiry, narrow, schema, storage};
@@ -116,14 +118,29 @@ impl Target {
         listing.update(&super::commit::manifests(&table).await?).await?;
         self.warn_of_omitted_columns(&files);
         let (memory, name) = (&mut *self.memory(), &self.table.name);
-        if uuid.is_none() && listing.has_rows() {
+        if uuid.is_none() && listing.has_rows() && !known.replaces_rows {
             memory.warnings.push(format!(
                 "the table `{name}` has rows from before this job, and keeps those whose keys the \
-                 job does not get; for an exact copy, empty it and start over with --fresh"
+                 job does not get; for an exact copy, {REPAIR}"
             ));
         }
         memory.listing = listing;
         Ok(Some(table.table_uuid))
+    }
+
+    /// Stops if the table has lost a batch. Returns the last stamp of the lineage.
+    pub(crate) async fn verify(&self, delivered: LineagePoint) -> Result<u64, Failure> {
+        let session = Session::open(&self.table, false).await?;
+        let table = session.load(None).await?;
+        let last = LastCommit::of(&table, delivered);
+        match last.check(&session, &table).await {
+            Err(failure) if failure.is_final() && table.head(REPLACEMENT).is_some() => {
+                let view = BranchView::only(&session, true);
+                last.check(&view, &table.on(view.branches)).await?;
+            }
+            checked => checked?,
+        }
+        Ok(last.stamp)
     }
 
     /// Warns again whenever the owner of the table adds such a column.
@@ -141,7 +158,7 @@ impl Target {
     }
 
     pub(crate) async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
-        let mark = Mark { writer: batch.writer(), batch: batch.number() };
+        let mark = Mark { writer: batch.writer(), batch: batch.number(), link: batch.link() };
         let session = Session::open(&self.table, true).await?;
         let (layout, staged) = (batch.layout(), batch.bytes());
         let sealed = Sealed { mark: &mark, uuid: batch.output_id(), layout, staged };
@@ -156,7 +173,7 @@ impl Target {
     ) -> Result<(), Failure> {
         let (layout, table) =
             (Layout::decode(encoded).map_err(Failure::stop)?, &catalog.load(uuid).await?);
-        if mark.is_in(table)? {
+        if mark.is_in(table) {
             return Ok(());
         }
         let (columns, mut dropped) = (table.columns().map_err(Failure::stop)?, Vec::new());
@@ -167,19 +184,28 @@ impl Target {
         let files = &Files::new(table, &typed).map_err(Failure::stop)?;
         let staged = narrow.as_deref().unwrap_or(staged);
         let delivery = Delivery { table, mark, files, staged, memory };
+        let (view, name) =
+            (BranchView::of(catalog, mark.link.unwrap_or_default()), &self.table.name);
         match &Key::fields(&typed, &layout.key).map_err(Failure::stop)?[..] {
-            [] => append::append(catalog, &delivery).await?,
+            [] => {
+                let loss = append::append(catalog, &delivery).await?;
+                let warning =
+                    |loss| format!("the table `{name}` {loss}; those rows do not come again");
+                self.memory().warnings.extend(loss.map(warning));
+            }
             key => {
                 // A batch of an earlier version may lack a field that the job has now.
                 if encoded == self.layout() {
                     self.warn_of_omitted_columns(files);
                 }
-                self.upsert(catalog, &delivery, key).await?;
+                self.upsert(&view, &delivery, key).await?;
             }
         }
-        let warning = dropped_columns(&dropped, format_args!("the table `{}`", self.table.name));
+        let warning = dropped_columns(&dropped, format_args!("the table `{name}`"));
         self.memory().warnings.extend(warning);
-        self.expire(catalog).await;
+        if !view.branches.writes_replacement {
+            self.expire(catalog).await;
+        }
         Ok(())
     }
 
@@ -202,7 +228,7 @@ impl Target {
 
     async fn upsert(
         &self,
-        catalog: &impl Transactions,
+        catalog: &BranchView<'_, impl Transactions>,
         delivery: &Delivery<'_>,
         key: &[usize],
     ) -> Result<(), Failure> {
@@ -212,7 +238,7 @@ impl Target {
             return Ok(());
         }
         // The batch is in the table, so a failure of the compaction does not repeat its delivery.
-        let failure = upsert::compact(catalog, delivery, &key, &mut listing).await.err();
+        let failure = upsert::compact(&catalog.written(), delivery, &key, &mut listing).await.err();
         let memory = &mut *self.memory();
         memory.listing = listing;
         if let Some(failure) = worth_a_warning(failure, &mut memory.failed_compactions) {

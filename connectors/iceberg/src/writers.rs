@@ -3,6 +3,7 @@
 use std::fmt;
 use std::marker::PhantomData;
 
+use gear_connectors::internal::LineagePoint;
 use gear_connectors::internal::avro::{Plan, Typed, checked_encode, encode};
 use gear_connectors::kit::{Batch, Failure, Known, Refused, Writer};
 use gear_core::api::Record;
@@ -25,6 +26,12 @@ fn plan_of(target: &Target, make: impl FnOnce(&Typed) -> Plan) -> Plan {
 
 macro_rules! delegate_to_target {
     () => {
+        const HAS_LINEAGE: bool = true;
+
+        async fn verify(&self, delivered: LineagePoint) -> Result<u64, Failure> {
+            self.target.verify(delivered).await
+        }
+
         fn place(&self) -> String {
             self.target.place()
         }

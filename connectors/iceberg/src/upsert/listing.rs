@@ -47,7 +47,7 @@ impl Listing {
         self.check_files()
     }
 
-    fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.manifests.iter().flat_map(|it| &it.entries)
     }
 

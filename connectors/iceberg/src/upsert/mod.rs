@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gear_connectors::internal::avro::Typed;
+use gear_connectors::internal::{REPAIR, Replacement};
 use gear_connectors::kit::Failure;
 
 pub(crate) use self::compaction::compact;
@@ -31,7 +32,8 @@ use self::rolling::{RollingWriter, Sizes};
 use self::scan::Scan;
 use crate::commit::{Attempt, Mark, Transactions, commit};
 use crate::entry::ContentFile;
-use crate::metadata::Metadata;
+use crate::lineage::LastCommit;
+use crate::metadata::{Metadata, REPLACEMENT};
 use crate::partition::{Part, PartitionTuple};
 use crate::scalar::Scalar;
 use crate::staged;
@@ -75,7 +77,13 @@ pub(crate) async fn upsert(
     let lookup =
         Lookup { delivery, key, changes, filter: OnceCell::new(), done: RefCell::default() };
     let propose = async |attempt: &Attempt| {
+        check_history(catalog, &attempt.table, mark).await?;
         listing.update(&attempt.manifests).await?;
+        if mark.replacement() == Some(Replacement::Begins) {
+            let removed = listing.entries().map(|it| it.data_file.file_path.clone()).collect();
+            let edit = Edit { added: new.clone(), removed };
+            return listing.propose(attempt, &edit, edit.operation()).await.map(Some);
+        }
         let (snapshot, names) = (listing.snapshot(), attempt.table.name_mapping());
         // The positions of shared delete files move to those of their data files.
         let mut shared = deletes::read_shared(&snapshot).await?;
@@ -95,6 +103,23 @@ pub(crate) async fn upsert(
         listing.propose(attempt, &edit, edit.operation()).await.map(Some)
     };
     commit(catalog, table, Some(mark), propose).await
+}
+
+/// Stops unless the table has all batches before this one.
+async fn check_history(
+    catalog: &impl Transactions,
+    table: &Metadata,
+    mark: &Mark,
+) -> Result<(), Failure> {
+    if table.branches.reads_replacement && table.present().is_none() {
+        return Err(Failure::stop(format_args!(
+            "the table has lost its branch `{REPLACEMENT}`, with the first copy so far; {REPAIR}"
+        )));
+    }
+    match mark.link {
+        Some(link) => LastCommit::of(table, link.previous).check(catalog, table).await,
+        None => mark.check_previous(table),
+    }
 }
 
 /// Stores the new rows of a batch, in the partitions that the table has now.

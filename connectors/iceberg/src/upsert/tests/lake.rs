@@ -78,7 +78,7 @@ impl Lake {
     }
 
     pub(super) fn head(&self) -> i64 {
-        self.metadata().main().unwrap().snapshot_id
+        self.metadata().present().unwrap().snapshot_id
     }
 
     /// Makes a tag, or rolls a branch back.
@@ -88,7 +88,7 @@ impl Lake {
     }
 
     pub(super) fn manifests(&self) -> Vec<Listed> {
-        self.metadata().main().map(|it| avro(&it.manifest_list)).unwrap_or_default()
+        self.metadata().present().map(|it| avro(&it.manifest_list)).unwrap_or_default()
     }
 
     /// The live entries.
@@ -181,6 +181,13 @@ pub(super) fn wait<T>(future: impl Future<Output = T>) -> T {
 
 impl Transactions for Lake {
     async fn find(&self) -> Result<Option<Metadata>, Failure> {
+        let mut table = self.metadata();
+        let heads = Vec::from_iter(table.ref_names().filter_map(|name| table.head(name)));
+        table.snapshots.retain(|it| heads.contains(&it.snapshot_id));
+        Ok(Some(table))
+    }
+
+    async fn find_with_history(&self) -> Result<Option<Metadata>, Failure> {
         Ok(Some(self.metadata()))
     }
 
@@ -213,6 +220,14 @@ fn apply(update: &Value, table: &mut Value) {
             for (name, value) in update["updates"].as_object().unwrap() {
                 table["properties"][name] = value.clone();
             }
+        }
+        "remove-snapshot-ref" => _ = table["refs"].as_object_mut().unwrap().remove(name),
+        "remove-properties" => {
+            let names = update["removals"].as_array().unwrap();
+            table["properties"]
+                .as_object_mut()
+                .unwrap()
+                .retain(|it, _| !names.contains(&json!(it)));
         }
         other => panic!("{other}"),
     }

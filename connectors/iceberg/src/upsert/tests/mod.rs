@@ -1,6 +1,7 @@
 //! Upserts without servers. Files and row groups are tiny here, so that each test has several.
 
 mod expiry;
+mod history;
 mod lake;
 mod partitions;
 mod seeded;
@@ -73,7 +74,7 @@ async fn deliver_as<T: Record>(
     writer: &UpsertWriter<T>,
     records: &[T::View<'_>],
 ) -> Result<(), Failure> {
-    let mark = &Mark { writer: start.into(), batch: 1 };
+    let mark = &Mark { writer: start.into(), batch: 1, link: None };
     let (layout, staged) = (&writer.layout(), &stage(writer, records));
     target.deliver_to(catalog, Sealed { mark, uuid: Some("u"), layout, staged }, None).await
 }
@@ -111,7 +112,7 @@ fn a_batch_that_a_release_has_staged_is_delivered() {
     let read = |part| std::fs::read(format!("{folder}/upserts.{part}")).unwrap();
     let (writer, lake) = (items(), Lake::new(&items().target));
     deliver(&lake, &writer, &inserts(1..4, "old"));
-    let mark = &Mark { writer: "released".into(), batch: 1 };
+    let mark = &Mark { writer: "released".into(), batch: 1, link: None };
     let sealed = Sealed { mark, uuid: Some("u"), layout: &read("layout"), staged: &read("batch") };
     wait(writer.target.deliver_to(&lake, sealed, None)).unwrap();
     assert_eq!(
@@ -190,7 +191,8 @@ fn files_manifests_and_deleted_rows_stay_few() {
     let (writer, lake) = (items(), Lake::new(&items().target));
     for batch in 0..60 {
         deliver(&lake, &writer, &inserts([batch * 7 % 50, batch * 13 % 50], "a"));
-        let rows: usize = lake.metadata().main().unwrap().summary["total-records"].parse().unwrap();
+        let rows: usize =
+            lake.metadata().present().unwrap().summary["total-records"].parse().unwrap();
         assert!(lake.entries().len() <= 10 && lake.manifests().len() <= 6 && rows < 72, "{batch}");
     }
     assert_eq!(lake.scan().len(), 50);
@@ -240,7 +242,8 @@ fn rows_keep_their_values_when_columns_are_renamed_widened_moved_dropped_and_add
 
     // A batch of the old version still waits when a column is dropped.
     lake.alter(|columns| _ = columns.split_off(4));
-    let (mark, staged) = (&Mark { writer: "old".into(), batch: 1 }, &stage(&old, &[wide(2)]));
+    let (mark, staged) =
+        (&Mark { writer: "old".into(), batch: 1, link: None }, &stage(&old, &[wide(2)]));
     let sealed = Sealed { mark, uuid: None, layout: &old.layout(), staged };
     wait(new.target.deliver_to(&lake, sealed, None)).unwrap();
     assert_eq!(lake.lines()[0], "{gone: 5, key: 2, price: -1.50, size: 0.5}");
@@ -372,7 +375,7 @@ fn equality_deletes_that_apply_to_no_file_are_dropped() {
     lake.edit("replace", lake.store(&[1, 2], &[item(1, "rewritten")]), [].into());
     deliver(&lake, &writer, &inserts([2], "new"));
     assert_eq!(lake.lines(), [r#"{name: "new", id: 2}"#, r#"{name: "rewritten", id: 1}"#]);
-    assert_eq!(lake.metadata().main().unwrap().summary["total-equality-deletes"], "0");
+    assert_eq!(lake.metadata().present().unwrap().summary["total-equality-deletes"], "0");
 }
 
 #[test]

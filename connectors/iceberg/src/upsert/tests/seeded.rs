@@ -82,7 +82,7 @@ impl World {
         found.sort();
         assert_eq!(found, Vec::from_iter(self.expected.borrow().clone()), "the rows differ");
         let (entries, table) = (self.lake.entries(), self.lake.metadata());
-        let Some(main) = table.main() else { return BTreeSet::new() };
+        let Some(main) = table.present() else { return BTreeSet::new() };
         let data = entries.iter().filter(|it| it.data_file.content == DATA);
         let records: i64 = data.map(|it| it.data_file.record_count).sum();
         assert_eq!(main.summary["total-records"], records.to_string());
