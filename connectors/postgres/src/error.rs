@@ -61,6 +61,19 @@ impl Error {
         self.is(&["22", "23", "54000", "P0001", "21000"])
     }
 
+    /// True if another row has a unique value, or excludes this one.
+    pub(crate) fn is_of_other_row(&self) -> bool {
+        self.is(&["23505", "23P01"])
+    }
+
+    pub(crate) fn is_of_right(&self) -> bool {
+        self.is(&["42501"])
+    }
+
+    pub(crate) fn advise_on_right(self, remedy: &str) -> Self {
+        if self.is_of_right() { self.advise(remedy) } else { self }
+    }
+
     /// True if a statement has waited too long for a lock.
     pub(crate) fn is_of_lock(&self) -> bool {
         self.is(&["55P03"])

@@ -13,6 +13,8 @@ const BASE_TYPE: &str = "WITH RECURSIVE below (id, modifier, depth) AS ( \
     SELECT format_type(id, CASE WHEN t.typcategory IN ('N', 'D', 'T') THEN modifier ELSE -1 END) \
     FROM below ORDER BY depth DESC LIMIT 1";
 
+const TYPES_WITH_SPELLINGS: [&str; 4] = ["citext", "numeric", "interval", "jsonb"];
+
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     pub(crate) oid: u32,
@@ -42,6 +44,8 @@ pub(crate) struct Column {
     pub(crate) is_generated: bool,
     /// `GENERATED ALWAYS AS IDENTITY`: it can be inserted, but not updated.
     pub(crate) is_identity: bool,
+    /// Equal values can have different texts, as `a` and `A` in a `citext`, or `1.0` and `1.00`.
+    pub(crate) has_spellings: bool,
 }
 
 impl Table {
@@ -63,6 +67,7 @@ impl Table {
             "SELECT attname, atttypid, atttypmod, format_type(atttypid, atttypmod), ({BASE_TYPE}), \
                nullif(attcollation, 0)::regcollation, typcategory, \
                attnotnull AND NOT atthasdef AND attidentity = '', attgenerated <> '', attidentity, \
+               (SELECT NOT collisdeterministic FROM pg_collation c WHERE c.oid = attcollation), \
                array_position((indkey::int2[])[0:indnkeyatts - 1], attnum) AS place \
              FROM pg_attribute JOIN pg_type t ON t.oid = atttypid \
              LEFT JOIN pg_index ON indexrelid = {} \
@@ -70,8 +75,10 @@ impl Table {
             key_index(oid)
         );
         for row in connection.query(&sql).await? {
-            let [name, type_oid, modifier, type_sql, cast_sql, rest @ ..] = columns::<11>(row)?;
-            let [collation_sql, category, required, generated, identity, place] = rest;
+            let [name, type_oid, modifier, type_sql, cast_sql, rest @ ..] = columns::<12>(row)?;
+            let [collation_sql, category, required, generated, identity, is_loose, place] = rest;
+            let base = cast_sql.rsplit('.').next().unwrap_or_default();
+            let has_spellings = is_loose == "t" || TYPES_WITH_SPELLINGS.contains(&base);
             table.key_len += usize::from(!place.is_empty());
             table.columns.push(Column {
                 name,
@@ -84,9 +91,15 @@ impl Table {
                 is_required: required == "t",
                 is_generated: generated == "t",
                 is_identity: identity == "a",
+                has_spellings,
             });
         }
         Ok(table)
+    }
+
+    /// Another table in its schema, as it stands in SQL.
+    pub(crate) fn beside(&self, name: &str) -> String {
+        format!("{}.{}", self.schema, escape_identifier(name))
     }
 
     pub(crate) fn key(&self) -> &[Column] {

@@ -1,31 +1,44 @@
-//! The transaction that delivers a batch. It also raises the writer's *mark* to the batch's number,
-//! so a repeat finds that it has nothing to do. The lock on the mark's row orders rivals.
+//! The transaction that delivers a batch, together with its [marks](super::marks).
 
-use std::cmp::Ordering;
-
-use gear_connectors::internal::reason;
+use gear_connectors::internal::{BatchLink, Replacement, reason};
 use gear_connectors::kit::Batch;
 use gear_core::escape::one_line;
-use postgres_protocol::escape::{escape_identifier, escape_literal};
+use postgres_protocol::escape::escape_literal;
 
+use super::blocked::{BlockedRows, WaitingTable};
+use super::marks::{self, Marked, Marks};
+use super::stale_keys::StaleKeys;
 use super::upsert::Upsert;
 use super::{Layout, Mode, REPLACES};
 use crate::Database;
 use crate::connection::{Connection, Scope, settings};
 use crate::error::{Error, Result, stop};
-use crate::table::{Table, list, named, number};
+use crate::table::{Table, list, named};
 
 /// A frozen process must lose its locks, and a commit must outlive a crash of the server.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '10s'; \
     SET LOCAL idle_in_transaction_session_timeout = '30s'; \
     SELECT set_config('synchronous_commit', 'on', true) \
       WHERE current_setting('synchronous_commit') = 'off'";
-const MARKS: &str = "writer text PRIMARY KEY, batch bigint NOT NULL, target regclass NOT NULL, \
-    at timestamptz NOT NULL DEFAULT now()";
 const REJECTS: &str = "at timestamptz NOT NULL DEFAULT now(), target text NOT NULL, \
     columns text NOT NULL, line text NOT NULL, reason text NOT NULL";
 const BETWEEN_COPIES: &str = "each sink commits alone, so a row can come before the one that it \
     refers to; give the database `.as_replica()`, or drop the foreign key";
+
+/// Once this many rows wait for unique values, the others of a refused part wait with them. To find
+/// each by halving takes several statements.
+const SINGLED_OUT_MAX: usize = 1_000;
+/// More bytes of such rows do not wait for the next batch, which would read and write them again.
+const WAITING_BYTES_MAX: usize = 32 * 1_024 * 1_024;
+
+/// What a delivery has to tell.
+#[derive(Default)]
+pub(super) struct DeliveryReport {
+    pub(super) rejected: Vec<Rejected>,
+    pub(super) warnings: Vec<String>,
+    /// Two keys that are one for the table.
+    pub(super) merged_keys: Option<String>,
+}
 
 /// A record that went to the table of rejects.
 pub(super) struct Rejected {
@@ -38,22 +51,30 @@ pub(super) struct Rejected {
 pub(super) struct Delivery<'a> {
     database: &'a Database,
     table: &'a Table,
-    mode: Mode,
+    layout: &'a Layout,
+    link: BatchLink,
     columns: String,
-    marks: String,
+    marks: Marks<'a>,
+    /// There are some while the rows of the table are replaced.
+    stale: Option<StaleKeys<'a>>,
     rejects: Option<String>,
     /// Without it, lines are appended.
     upsert: Option<Upsert>,
 }
 
 impl<'a> Delivery<'a> {
-    pub(super) fn new(database: &'a Database, table: &'a Table, layout: &Layout) -> Result<Self> {
-        let beside = |name| format!("{}.{}", table.schema, escape_identifier(name));
-        let (marks, rejects) = (beside("gear_marks"), database.rejects.as_deref().map(beside));
-        let upsert =
-            (layout.mode != Mode::Append).then(|| Upsert::new(table, layout)).transpose()?;
-        let (mode, columns) = (layout.mode, list("", &layout.columns));
-        Ok(Self { database, table, mode, columns, marks, rejects, upsert })
+    pub(super) fn new(
+        database: &'a Database,
+        table: &'a Table,
+        layout: &'a Layout,
+        link: BatchLink,
+    ) -> Result<Self> {
+        let (is_copy, columns) = (layout.mode != Mode::Append, list("", &layout.columns));
+        let rejects = database.rejects.as_deref().map(|name| table.beside(name));
+        let (marks, stale) =
+            (Marks::of(table, is_copy), link.replacement.map(|_| StaleKeys::of(table)));
+        let upsert = is_copy.then(|| Upsert::new(table, layout, stale.as_ref())).transpose()?;
+        Ok(Self { database, table, layout, link, columns, marks, stale, rejects, upsert })
     }
 
     /// Begins a transaction. All its settings end with it.
@@ -64,12 +85,11 @@ impl<'a> Delivery<'a> {
             ""
         };
         let sql = format!("{BEGIN}; {}; {role}; {more}", settings(Scope::Transaction));
-        connection.query(&sql).await.map(drop).map_err(|error| match error.is(&["42501"]) {
-            true => error.advise(
+        connection.query(&sql).await.map(drop).map_err(|error| {
+            error.advise_on_right(
                 "let a superuser run `GRANT SET ON PARAMETER session_replication_role TO ..` for \
                  the job's user",
-            ),
-            false => error,
+            )
         })
     }
 
@@ -84,7 +104,7 @@ impl<'a> Delivery<'a> {
     /// Creates the tables that are missing, and tries the statements without a row. Returns
     /// warnings.
     pub(super) async fn check(&self, connection: &mut Connection) -> Result<Vec<String>> {
-        let own = [(Some(&self.marks), MARKS), (self.rejects.as_ref(), REJECTS)];
+        let own = [(Some(&self.marks.sql), marks::COLUMNS), (self.rejects.as_ref(), REJECTS)];
         for (name, columns) in own.into_iter().filter_map(|(name, it)| Some((name?, it))) {
             let sql = format!("SELECT 1 WHERE to_regclass({}) IS NULL", escape_literal(name));
             if !connection.query(&sql).await?.is_empty() {
@@ -100,14 +120,13 @@ impl<'a> Delivery<'a> {
         self.begin(connection, "").await?;
         let tried = async {
             connection
-                .query(&format!("UPDATE {} SET batch = batch WHERE false", self.marks))
+                .query(&format!("UPDATE {} SET batch = batch WHERE false", self.marks.sql))
                 .await?;
             self.write(connection, &[]).await
         };
-        tried.await.map_err(|error| match error.is(&["42501"]) {
-            true => error.advise("let the owner grant the job's user this right"),
-            false => error,
-        })?;
+        tried
+            .await
+            .map_err(|it| it.advise_on_right("let the owner grant the job's user this right"))?;
         let keys = self.keys_between_copies(connection).await?;
         connection.query("ROLLBACK").await?;
         let warning = |key| {
@@ -119,7 +138,7 @@ impl<'a> Delivery<'a> {
 
     /// The foreign keys between the table and another one that sinks write, unless they are off.
     async fn keys_between_copies(&self, connection: &mut Connection) -> Result<Vec<String>> {
-        let mut copies = format!("SELECT target::oid FROM {}", self.marks);
+        let mut copies = format!("SELECT target::oid FROM {}", self.marks.sql);
         for name in &self.database.targets() {
             copies += &format!(" UNION (SELECT c.oid {} LIMIT 1)", named(name));
         }
@@ -132,18 +151,19 @@ impl<'a> Delivery<'a> {
         Ok(connection.query(&sql).await?.concat())
     }
 
-    /// Delivers the lines of a batch, and returns the records that the server has refused.
+    /// Delivers the lines of a batch.
     pub(super) async fn run(
         &self,
         connection: &mut Connection,
         batch: &Batch<'_>,
         lines: &[u8],
-    ) -> Result<Vec<Rejected>> {
+    ) -> Result<DeliveryReport> {
+        let mut report = DeliveryReport::default();
         let session = escape_literal(&format!("gear {}", batch.writer()));
         self.begin(connection, &format!("SET LOCAL application_name = {session}")).await?;
-        match self.mark(connection, batch).await {
-            Ok(true) => {}
-            Ok(false) => return connection.query("ROLLBACK").await.map(|_| Vec::new()),
+        match self.marks.raise(connection, batch).await {
+            Ok(Marked::New { warning }) => report.warnings.extend(warning),
+            Ok(Marked::Repeat) => return connection.query("ROLLBACK").await.map(|_| report),
             Err(error) if error.is_of_lock() => {
                 // A process that froze in the middle of `COPY` is not idle, so it keeps its locks.
                 let sql = format!(
@@ -154,74 +174,128 @@ impl<'a> Delivery<'a> {
             }
             Err(error) => return Err(error),
         }
-        let written = async {
-            let rejected = self.write_in_order(connection, lines).await?;
-            connection.query("COMMIT").await.map(|_| rejected)
-        };
-        written.await.map_err(|error| match error.is_of_row() {
-            true => error.advise(
-                "the row and those behind it wait in the checkpoint: change the table, or give the \
-                 database `.rejects(\"table\")`, and start the job again",
-            ),
-            false => error,
-        })
+        if self.rejects.is_some() {
+            connection.query("SET CONSTRAINTS ALL IMMEDIATE").await?;
+        }
+        match &self.upsert {
+            Some(upsert) => self.apply(upsert, connection, lines, &mut report).await?,
+            None => self.write_in_order(connection, lines, None, &mut report).await?,
+        }
+        connection.query("COMMIT").await.map(|_| report).map_err(advise_on_row)
     }
 
-    /// Raises the mark. False if the batch is already there.
-    async fn mark(&self, connection: &mut Connection, batch: &Batch<'_>) -> Result<bool> {
-        let (marks, oid, next) = (&self.marks, self.table.oid, batch.number());
-        let writer = escape_literal(&batch.writer());
-        let sql = format!(
-            "INSERT INTO {marks} VALUES ({writer}, 0, {oid}) ON CONFLICT DO NOTHING; \
-             SELECT batch, target::oid FROM {marks} WHERE writer = {writer} FOR UPDATE; \
-             UPDATE {marks} SET batch = {next}, at = now() WHERE writer = {writer}"
-        );
-        let [mark, target] = connection.row(&sql).await?.unwrap_or_default();
-        let mark: u64 = number(&mark)?;
-        if number::<u32>(&target)? != oid {
-            return stop(format_args!(
-                "the table was dropped and created again, so it may lack earlier rows; to go on \
-                 all the same, run `UPDATE {marks} SET target = {oid} WHERE writer = {writer}`"
+    /// Writes the lines of a batch that has keys.
+    async fn apply(
+        &self,
+        upsert: &Upsert,
+        connection: &mut Connection,
+        lines: &[u8],
+        report: &mut DeliveryReport,
+    ) -> Result<()> {
+        let (waiting, mut blocked) = (WaitingTable::of(self.table), BlockedRows::default());
+        let mut earlier = waiting.take(connection).await?;
+        if let (Some(stale), Some(Replacement::Begins)) = (&self.stale, self.link.replacement) {
+            self.marks.end_other_lineages(connection, self.link.previous).await?;
+            stale.fill(connection).await?;
+            earlier.clear();
+        }
+        for (mut layout, lines) in earlier {
+            if layout == *self.layout {
+                blocked.add(upsert, lines.as_bytes());
+                continue;
+            }
+            // They are of an earlier version of the job.
+            let (_, lines) = layout.retain(|it| self.table.column(it).is_some(), lines.as_bytes());
+            let other = Delivery::new(self.database, self.table, &layout, self.link)?;
+            other.write_in_order(connection, &lines, None, report).await?;
+        }
+        if let Some(sql) = upsert.merged_keys(self.table).filter(|_| self.stale.is_none()) {
+            let found = attempt(connection, async |it| upsert.execute(it, &sql, lines).await);
+            report.merged_keys = found.await?.unwrap_or_default().pop().map(|it| it.join(" and "));
+        }
+        self.write_in_order(connection, lines, Some(&mut blocked), report).await?;
+        let ending = self.stale.as_ref().filter(|_| !self.link.is_backlog);
+        if let Some(stale) = ending {
+            stale.sweep(connection).await?;
+        }
+        let records = blocked.into_records();
+        let lines = records.concat();
+        let may_wait = self.link.is_backlog && (1..=WAITING_BYTES_MAX).contains(&lines.len());
+        if may_wait && waiting.put(connection, self.layout, &lines).await? {
+            report.warnings.push(format!(
+                "some rows for {} have unique values that other rows there still have; they wait \
+                 in {} until the source has caught up",
+                self.table.sql, waiting.sql
             ));
+        } else if !records.is_empty() && !self.exchange(upsert, connection, records).await? {
+            self.write_in_order(connection, &lines, None, report).await?;
         }
-        match (mark + 1).cmp(&next) {
-            Ordering::Less => stop(format_args!(
-                "the database has lost rows that it had committed, or {marks} was changed: it has \
-                 batch {mark} of {writer}, and the next one is {next}. Start from an older \
-                 savepoint, or go on without them after `INSERT INTO {marks} VALUES ({writer}, \
-                 {0}, {oid}) ON CONFLICT (writer) DO UPDATE SET batch = {0}`",
-                next - 1
-            )),
-            order => Ok(order.is_eq()),
+        match ending {
+            Some(stale) => stale.drop_table(connection).await,
+            None => Ok(()),
         }
+    }
+
+    /// Writes records that may only block each other. False if they break a constraint together.
+    async fn exchange(
+        &self,
+        upsert: &Upsert,
+        connection: &mut Connection,
+        mut records: Vec<Vec<u8>>,
+    ) -> Result<bool> {
+        // If each row takes the value of the next one, this order is enough.
+        records.reverse();
+        let (lines, ways) =
+            (records.concat(), upsert.exchanges(connection, self.table, self.layout).await?);
+        for before in [None].into_iter().chain(ways.iter().map(Some)) {
+            let write = async |connection: &mut Connection| {
+                if let Some(sql) = before {
+                    upsert.execute(connection, sql, &lines).await?;
+                }
+                upsert.run(connection, &lines).await
+            };
+            if attempt(connection, write).await?.is_ok() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Halves lines that the server refuses, and writes the halves in their order. So a unique
-    /// value can pass from one row to another, and only a single record can fail.
+    /// value can pass from one row to another, and only a single record can fail. With `blocked`,
+    /// a record goes there if it fails because of another row.
     async fn write_in_order(
         &self,
         connection: &mut Connection,
         lines: &[u8],
-    ) -> Result<Vec<Rejected>> {
-        if self.rejects.is_some() {
-            connection.query("SET CONSTRAINTS ALL IMMEDIATE").await?;
-        }
-        let (mut parts, mut rejected, mut next) = (vec![lines], Vec::new(), "SAVEPOINT part");
+        mut blocked: Option<&mut BlockedRows>,
+        report: &mut DeliveryReport,
+    ) -> Result<()> {
+        let mut parts = vec![lines];
         while let Some(part) = parts.pop() {
-            connection.query(next).await?;
-            next = "RELEASE part; SAVEPOINT part";
-            let error = match self.write(connection, part).await {
-                Ok(()) => continue,
-                Err(error) if error.is_of_row() => error,
-                Err(error) => return Err(error),
+            let blocked = blocked.as_deref_mut().zip(self.upsert.as_ref());
+            let Err(error) = attempt(connection, async |it| self.write(it, part).await).await?
+            else {
+                blocked.into_iter().for_each(|(blocked, upsert)| blocked.supersede(upsert, part));
+                continue;
             };
-            connection.query("ROLLBACK TO part").await?;
-            match self.middle(part) {
-                Some(middle) => parts.extend([&part[middle..], &part[..middle]]),
-                None => rejected.push(self.reject(connection, part, error).await?),
+            match (self.middle(part), blocked.filter(|_| error.is_of_other_row())) {
+                _ if !error.is_of_row() || part.is_empty() => return Err(error),
+                (middle, Some((blocked, upsert)))
+                    if middle.is_none() || blocked.len() >= SINGLED_OUT_MAX =>
+                {
+                    let deletes = blocked.add(upsert, part);
+                    if !deletes.is_empty() {
+                        Box::pin(self.write_in_order(connection, &deletes, None, report)).await?;
+                    }
+                }
+                (Some(middle), _) => parts.extend([&part[middle..], &part[..middle]]),
+                (None, _) => report
+                    .rejected
+                    .push(self.reject(connection, part, error).await.map_err(advise_on_row)?),
             }
         }
-        Ok(rejected)
+        Ok(())
     }
 
     /// Puts a record that the server has refused into the table of rejects, or stops.
@@ -251,9 +325,29 @@ impl<'a> Delivery<'a> {
     fn middle(&self, lines: &[u8]) -> Option<usize> {
         let ends = lines.split_inclusive(|byte| *byte == b'\n').scan(0, |end, line| {
             *end += line.len();
-            Some((self.mode != Mode::Apply || !line.starts_with(REPLACES)).then_some(*end))
+            Some((self.layout.mode != Mode::Apply || !line.starts_with(REPLACES)).then_some(*end))
         });
         let inner = ends.flatten().filter(|end| *end < lines.len());
         inner.min_by_key(|end| end.abs_diff(lines.len() / 2))
     }
+}
+
+/// Runs statements behind a savepoint. The inner error is a refusal, after which they are undone.
+async fn attempt<T>(
+    connection: &mut Connection,
+    run: impl AsyncFnOnce(&mut Connection) -> Result<T>,
+) -> Result<Result<T>> {
+    connection.query("SAVEPOINT part").await?;
+    let result = match run(connection).await {
+        Err(error) if !error.is_of_row() && !error.is_of_right() => return Err(error),
+        result => result,
+    };
+    let undo = if result.is_ok() { "" } else { "ROLLBACK TO part;" };
+    connection.query(&format!("{undo} RELEASE part")).await.map(|_| result)
+}
+
+fn advise_on_row(error: Error) -> Error {
+    let remedy = "the row and those behind it wait in the checkpoint: change the table, or give the \
+        database `.rejects(\"table\")`, and start the job again";
+    if error.is_of_row() { error.advise(remedy) } else { error }
 }

@@ -1,7 +1,10 @@
 //! The sinks. Rows are staged as the text of `COPY`, and one transaction delivers a batch.
 
+mod blocked;
 mod delivery;
 mod line;
+mod marks;
+mod stale_keys;
 mod upsert;
 
 use std::borrow::Cow;
@@ -15,7 +18,7 @@ use std::time::{Duration, Instant};
 use gear_connectors::internal::avro::Plan;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::encode;
-use gear_connectors::internal::{dropped_columns, versioned};
+use gear_connectors::internal::{BatchLink, LineagePoint, dropped_columns, reason, versioned};
 use gear_connectors::kit::{self, Batch, Failure, KitSink, Refused, Writer};
 use gear_core::api::Record;
 use gear_core::api::sink::{Sink, SinkConnector};
@@ -27,7 +30,8 @@ use super::connection::Connection;
 use super::error::{Result, stop};
 use super::table::Table;
 use super::{Change, Database};
-use delivery::{Delivery, Rejected};
+use delivery::{Delivery, DeliveryReport};
+use marks::Marks;
 
 const TAG: u8 = b'P';
 const VERSION: u8 = 1;
@@ -49,13 +53,17 @@ enum Mode {
 }
 
 /// Describes the lines of a batch. It is saved with them.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Layout {
     mode: Mode,
     columns: Vec<String>,
 }
 
 impl Layout {
+    fn decode(bytes: &[u8]) -> Result<Self> {
+        versioned::decode(TAG, VERSION, "a batch's layout", bytes).or_else(stop)
+    }
+
     /// Takes out the columns that do not pass, and returns their names and the lines without them.
     fn retain<'a>(
         &mut self,
@@ -85,11 +93,23 @@ struct Warnings {
     told: Vec<String>,
     untold: Vec<String>,
     rejected: Tally<String>,
+    has_told_of_keys: bool,
     began: Instant,
 }
 
 impl Warnings {
-    fn add(&mut self, warnings: impl IntoIterator<Item = String>, rejected: Vec<Rejected>) {
+    fn add(&mut self, table: &Table, report: DeliveryReport) {
+        let DeliveryReport { rejected, warnings, merged_keys } = report;
+        if let Some(keys) =
+            merged_keys.filter(|_| !std::mem::replace(&mut self.has_told_of_keys, true))
+        {
+            self.untold.push(format!(
+                "the keys {} are equal in {}, so one row has replaced the other; if the source \
+                 tells them apart, give the key's columns the type and the collation of the source",
+                reason(keys),
+                table.sql
+            ));
+        }
         for warning in warnings {
             if !self.told.contains(&warning) {
                 self.told.push(warning.clone());
@@ -161,9 +181,9 @@ impl Database {
         write: Write<In>,
     ) -> KitSink<TableWriter<In>>
     where
-        for<'a> T::View<'a>: Deserialize<'a>,
+        for<'a> T::View<'a>: Serialize + Deserialize<'a>,
     {
-        let rows = Typed::of::<T::View<'static>>().and_then(|typed| {
+        let rows = Typed::written::<T>().and_then(|typed| {
             let plan = typed.plan();
             match typed {
                 Typed::Record(_, fields) if !fields.is_empty() => Ok(Rows { plan, fields }),
@@ -171,9 +191,15 @@ impl Database {
             }
         });
         lock(&self.targets).push(table.to_owned());
-        let (told, untold, rejected) = Default::default();
+        let (told, untold, rejected, has_told_of_keys) = Default::default();
         let writer = TableWriter {
-            warnings: Mutex::new(Warnings { told, untold, rejected, began: Instant::now() }),
+            warnings: Mutex::new(Warnings {
+                told,
+                untold,
+                rejected,
+                has_told_of_keys,
+                began: Instant::now(),
+            }),
             database: self.clone(),
             table: table.to_owned(),
             mode,
@@ -264,13 +290,13 @@ pub struct TableWriter<In: Record> {
 }
 
 impl<In: Record> TableWriter<In> {
-    /// Delivers a batch, or checks that one could be delivered. A failure closes the connection,
-    /// which ends its transaction.
-    async fn call(&self, layout: &[u8], batch: Option<&Batch<'_>>) -> Result<(), Failure> {
+    /// Works on the table as it is now. A failure closes the connection, which ends its transaction.
+    async fn call<T>(
+        &self,
+        work: impl AsyncFnOnce(&mut Connection, &Table, &Rows) -> Result<T>,
+    ) -> Result<T, Failure> {
         let called = async {
             let rows = self.rows.as_ref().or_else(stop)?;
-            let mut layout: Layout =
-                versioned::decode(TAG, VERSION, "a batch's layout", layout).or_else(stop)?;
             let idle = lock(&self.idle).pop();
             let mut connection = match idle {
                 Some(connection) => connection,
@@ -278,25 +304,11 @@ impl<In: Record> TableWriter<In> {
             };
             self.has_worked.store(true, Ordering::Relaxed);
             let table = Table::find(&mut connection, &self.table).await?;
-            if let Some(batch) = batch {
-                // Otherwise rows with a dropped column would block the job for ever.
-                let is_kept = |name: &str| {
-                    table.column(name).is_some_and(|it| !it.is_generated) || rows.has(name)
-                };
-                let (dropped, lines) = layout.retain(is_kept, batch.bytes());
-                let delivery = Delivery::new(&self.database, &table, &layout)?;
-                let rejected = delivery.run(&mut connection, batch, &lines).await?;
-                lock(&self.warnings).add(dropped_columns(&dropped, &table.sql), rejected);
-            } else {
-                rows.check(&table)?;
-                let delivery = Delivery::new(&self.database, &table, &layout)?;
-                let warnings = delivery.check(&mut connection).await?;
-                lock(&self.warnings).add(warnings, Vec::new());
-            }
+            let result = work(&mut connection, &table, rows).await?;
             lock(&self.idle).push(connection);
-            Ok(())
+            Ok(result)
         };
-        let called: Result<()> = called.await;
+        let called: Result<T> = called.await;
         called.map_err(|error| {
             // If the server has started again, the other connections are gone too.
             lock(&self.idle).clear();
@@ -307,6 +319,7 @@ impl<In: Record> TableWriter<In> {
 
 impl<In: Record> Writer for TableWriter<In> {
     type In = In;
+    const HAS_LINEAGE: bool = true;
 
     fn place(&self) -> String {
         format!("{}/{}", self.database, self.table)
@@ -325,11 +338,37 @@ impl<In: Record> Writer for TableWriter<In> {
     }
 
     async fn check(&self) -> Result<(), Failure> {
-        self.call(&self.layout(), None).await
+        let checked = self.call(async |connection, table, rows| {
+            rows.check(table)?;
+            let layout = Layout::decode(&self.layout())?;
+            let delivery = Delivery::new(&self.database, table, &layout, BatchLink::default())?;
+            let warnings = delivery.check(connection).await?;
+            lock(&self.warnings).add(table, DeliveryReport { warnings, ..Default::default() });
+            Ok(())
+        });
+        checked.await
+    }
+
+    async fn verify(&self, delivered: LineagePoint) -> Result<u64, Failure> {
+        self.call(async |it, table, _| Marks::of(table, true).verify(it, delivered).await).await
     }
 
     async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
-        self.call(batch.layout(), Some(batch)).await
+        let delivered = self.call(async |connection, table, rows| {
+            // Otherwise rows with a dropped column would block the job for ever.
+            let is_kept = |name: &str| {
+                table.column(name).is_some_and(|it| !it.is_generated) || rows.has(name)
+            };
+            let (mut layout, link) =
+                (Layout::decode(batch.layout())?, batch.link().unwrap_or_default());
+            let (dropped, lines) = layout.retain(is_kept, batch.bytes());
+            let delivery = Delivery::new(&self.database, table, &layout, link)?;
+            let mut report = delivery.run(connection, batch, &lines).await?;
+            report.warnings.extend(dropped_columns(&dropped, &table.sql));
+            lock(&self.warnings).add(table, report);
+            Ok(())
+        });
+        delivered.await
     }
 
     fn take_warnings(&self) -> Vec<String> {

@@ -5,8 +5,9 @@
 use gear_connectors::internal::versioned::damaged;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
+use super::stale_keys::StaleKeys;
 use super::{Layout, Mode, REPLACES};
-use crate::connection::{Connection, columns};
+use crate::connection::{Connection, Rows, columns};
 use crate::copy::{self, Values};
 use crate::error::{Error, Result, stop};
 use crate::table::{Column, Table, list};
@@ -18,6 +19,11 @@ const DATA_EXCEPTION: &str = "22000";
 
 pub(super) struct Upsert {
     sql: String,
+    /// Queries for all lines with their types, and for the last one of each key.
+    typed: String,
+    lines: String,
+    /// The condition for a row `t` of the table and a line `l`.
+    same_key: String,
     mode: Mode,
     /// How many values a line has, and the indexes of those of the key.
     width: usize,
@@ -26,8 +32,12 @@ pub(super) struct Upsert {
 
 impl Upsert {
     /// Of each key only the last line counts, because one statement cannot change a row twice.
-    /// These lines are written in their order, after the deletes.
-    pub(super) fn new(table: &Table, layout: &Layout) -> Result<Self> {
+    /// These lines are written in their order, after the deletes. Their keys leave `stale`.
+    pub(super) fn new(
+        table: &Table,
+        layout: &Layout,
+        stale: Option<&StaleKeys<'_>>,
+    ) -> Result<Self> {
         let first = usize::from(layout.mode == Mode::Apply);
         let index = |column: &Column| layout.columns.iter().position(|it| *it == column.name);
         let key: Option<Vec<_>> = table.key().iter().map(|it| Some(first + index(it)?)).collect();
@@ -49,18 +59,19 @@ impl Upsert {
         let casts: Vec<_> = (first..).zip(&layout.columns).map(cast).collect();
         let arrays: Vec<_> = (1..=width).map(|number| format!("${number}::text[]")).collect();
         let (target, own_key) = (&table.sql, values(&mut key.iter().copied()));
-        let lines = format!(
-            "SELECT DISTINCT ON ({own_key}) * FROM (SELECT n, {} AS deletes, {} FROM unnest({}) \
-               WITH ORDINALITY u ({}, n)) typed ORDER BY {own_key}, n DESC",
+        let typed = format!(
+            "SELECT n, {} AS deletes, {} FROM unnest({}) WITH ORDINALITY u ({}, n)",
             if first == 1 { "v0::boolean" } else { "false" },
             casts.join(", "),
             arrays.join(", "),
             values(&mut (0..width))
         );
+        let lines =
+            format!("SELECT DISTINCT ON ({own_key}) * FROM ({typed}) t ORDER BY {own_key}, n DESC");
         let names = || table.key().iter().map(|column| &column.name);
         let own: Vec<_> = key.iter().map(|index| format!("l.v{index}")).collect();
         let same_key = format!("({}) = ({})", list("t.", names()), own.join(", "));
-        let (delete, condition) = match layout.mode {
+        let (mut delete, condition) = match layout.mode {
             Mode::Apply => (
                 format!(
                     ", gear_deleted AS (DELETE FROM {target} t USING gear_lines l \
@@ -71,8 +82,12 @@ impl Upsert {
             ),
             _ => (String::new(), ""),
         };
+        delete.extend(stale.map(|StaleKeys { sql, .. }| {
+            format!(", gear_marked AS (DELETE FROM {sql} t USING gear_lines l WHERE {same_key})")
+        }));
         let is_fixed = |name: &&String| table.column(name).is_some_and(|it| it.is_identity);
-        let others = layout.columns.iter().filter(|name| !names().any(|it| it == *name));
+        let stays = |name: &str| table.key().iter().any(|it| it.name == name && !it.has_spellings);
+        let others = layout.columns.iter().filter(|name| !stays(name));
         let (fixed, updated): (Vec<_>, Vec<_>) = others.partition(is_fixed);
         let set = |name: &String| format!("{0} = excluded.{0}", escape_identifier(name));
         let sets: Vec<_> = updated.into_iter().map(set).collect();
@@ -102,20 +117,119 @@ impl Upsert {
                 "WITH gear_lines AS ({lines}){delete}, gear_written AS ({insert}) {checks} LIMIT 1"
             ),
         };
-        Ok(Self { sql, mode: layout.mode, width, key })
+        Ok(Self { sql, typed, lines, same_key, mode: layout.mode, width, key })
     }
 
     /// Writes lines. PostgreSQL cannot update an identity column, so the statement returns a row
     /// whose value there differs. The caller then rolls it back.
     pub(super) async fn run(&self, connection: &mut Connection, lines: &[u8]) -> Result<()> {
-        let arrays = self.arrays(lines).map_or_else(|| stop(damaged("a staged row")), Ok)?;
-        let Some(row) = connection.execute(&self.sql, &arrays).await?.pop() else { return Ok(()) };
+        let Some(row) = self.execute(connection, &self.sql, lines).await?.pop() else {
+            return Ok(());
+        };
         let [name, old, new] = columns(row)?;
         let text = format!(
             "the column `{name}` is `GENERATED ALWAYS`, so it cannot change from {old} to {new}; \
              make it `GENERATED BY DEFAULT`"
         );
         Err(Error::Server { code: DATA_EXCEPTION.into(), constraint: name, text })
+    }
+
+    pub(super) async fn execute(
+        &self,
+        connection: &mut Connection,
+        sql: &str,
+        lines: &[u8],
+    ) -> Result<Rows> {
+        let arrays = self.arrays(lines).map_or_else(|| stop(damaged("a staged row")), Ok)?;
+        connection.execute(sql, &arrays).await
+    }
+
+    /// Visits each row that is written and each key that is deleted: the key, the lines, and true
+    /// for a delete.
+    pub(super) fn for_each_change(
+        &self,
+        lines: &[u8],
+        mut visit: impl FnMut(Vec<u8>, &[u8], bool),
+    ) {
+        let (mut end, mut replaced) = (0, None);
+        for line in lines.split_inclusive(|byte| *byte == b'\n') {
+            let values = Vec::from_iter(line.split(|byte| b"\t\n".contains(byte)));
+            let key = Vec::from_iter(self.key.iter().filter_map(|it| values.get(*it).copied()));
+            let (key, mut begin) = (key.join(&b'\t'), end);
+            end += line.len();
+            match replaced.take() {
+                Some((old, before)) if old == key => begin = before,
+                Some((old, before)) => visit(old, &lines[before..begin], true),
+                None if self.mode == Mode::Apply && line.starts_with(REPLACES) => {
+                    replaced = Some((key, begin));
+                    continue;
+                }
+                None => {}
+            }
+            visit(key, &lines[begin..end], self.mode == Mode::Apply && line.starts_with(b"t"));
+        }
+    }
+
+    /// Statements that take the present unique values from the rows of some lines, so that they can
+    /// exchange them. The first sets them to null. The second deletes the rows and inserts them
+    /// again, which is left out if a foreign key would pass the delete on.
+    pub(super) async fn exchanges(
+        &self,
+        connection: &mut Connection,
+        table: &Table,
+        layout: &Layout,
+    ) -> Result<Vec<String>> {
+        let (Self { lines, same_key, .. }, Table { oid, sql: target, .. }) = (self, table);
+        let referring = format!("SELECT FROM pg_constraint WHERE confrelid = {oid}");
+        let sql = format!(
+            "SELECT attname FROM pg_attribute WHERE attrelid = {oid} AND NOT attnotnull \
+             AND EXISTS (SELECT FROM pg_index WHERE indrelid = {oid} AND indisunique \
+               AND attnum = ANY (indkey)) AND NOT EXISTS ({referring} AND attnum = ANY (confkey))"
+        );
+        let nullable = connection.query(&sql).await?.concat();
+        let nulls = nullable.iter().filter(|name| layout.columns.contains(name));
+        let nulls =
+            Vec::from_iter(nulls.map(|name| escape_identifier(name) + " = NULL")).join(", ");
+        let clear = format!("UPDATE {target} t SET {nulls} FROM ({lines}) l WHERE {same_key}");
+
+        let sql = format!(
+            "{referring} AND confdeltype NOT IN ('a', 'r') \
+             AND current_setting('session_replication_role') <> 'replica'"
+        );
+        let cascades = !connection.query(&sql).await?.is_empty();
+        let stored = || table.columns.iter().filter(|it| !it.is_generated).map(|it| &it.name);
+        let value = |name: &String| match layout.columns.iter().position(|it| it == name) {
+            Some(index) => format!("l.v{}", self.width - layout.columns.len() + index),
+            None => format!("t.{}", escape_identifier(name)),
+        };
+        let reinsert = format!(
+            "WITH old AS (DELETE FROM {target} t USING ({lines}) l WHERE {same_key} RETURNING {}) \
+             INSERT INTO {target} ({}) OVERRIDING SYSTEM VALUE \
+             SELECT * FROM old WHERE (SELECT count(*) FROM old) >= 0",
+            Vec::from_iter(stored().map(value)).join(", "),
+            list("", stored())
+        );
+        Ok((!nulls.is_empty())
+            .then_some(clear)
+            .into_iter()
+            .chain((!cascades).then_some(reinsert))
+            .collect())
+    }
+
+    /// A query for two keys that lines would leave in one row, because only the table finds them
+    /// equal. `None` if it tells all texts apart.
+    pub(super) fn merged_keys(&self, table: &Table) -> Option<String> {
+        table.key().iter().find(|it| it.has_spellings && it.category == "S")?;
+        let own = Vec::from_iter(self.key.iter().map(|index| format!("v{index}"))).join(", ");
+        let key = list("", table.key().iter().map(|column| &column.name));
+        Some(format!(
+            "WITH l AS ({}), spelled AS (SELECT DISTINCT ON (1) ROW({own})::text COLLATE \"C\" s, * \
+               FROM (SELECT {own}, n, deletes FROM l UNION ALL SELECT {key}, 0, false FROM {} \
+                 WHERE ({key}) IN (SELECT {own} FROM l)) a ORDER BY 1, n DESC) \
+             SELECT min(s), max(s) FROM spelled WHERE NOT deletes GROUP BY {own} \
+             HAVING count(*) > 1 LIMIT 1",
+            self.typed, table.sql
+        ))
     }
 
     /// The parameters for these lines, each an array in PostgreSQL's binary format. `None` if the

@@ -313,6 +313,21 @@ impl<Out: Owned> Reader for Changes<Out> {
         true
     }
 
+    fn is_in_snapshot(&self, position: Option<&Position>) -> Option<bool> {
+        let Some(Position { lsn, open, key, origin, kept, .. }) = position else {
+            return Some(true);
+        };
+        let is_new = |wanted: &Wanted<Out>| origin.tables.iter().all(|it| it.name != wanted.name);
+        // A deferred constraint holds only at the end of a transaction.
+        let is_in_transaction = *open > (*lsn, 0);
+        Some(
+            key.is_some()
+                || is_in_transaction
+                || kept.stale_tables() > 0
+                || self.tables.iter().any(is_new),
+        )
+    }
+
     async fn partitions(&self) -> Result<Vec<String>, Failure> {
         Ok(vec![self.slot.clone()])
     }

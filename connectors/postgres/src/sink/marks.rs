@@ -1,0 +1,149 @@
+//! The table `gear_marks`. It has the number of each writer's last batch, so that a repeat finds
+//! that it has nothing to do, and the last stamp of each lineage, so that a loss is noticed. The
+//! lock on a writer's row orders rivals.
+
+use gear_connectors::internal::{LineagePoint, REPAIR};
+use gear_connectors::kit::Batch;
+use postgres_protocol::escape::escape_literal;
+
+use crate::connection::Connection;
+use crate::error::{Result, stop};
+use crate::table::{Table, number};
+
+pub(super) const COLUMNS: &str = "writer text PRIMARY KEY, batch bigint NOT NULL, \
+    target regclass NOT NULL, at timestamptz NOT NULL DEFAULT now()";
+
+/// The marks of one table.
+pub(super) struct Marks<'a> {
+    pub(super) sql: String,
+    table: &'a Table,
+    /// The sink keeps a row for each key.
+    is_copy: bool,
+}
+
+/// What the marks say about a batch.
+pub(super) enum Marked {
+    Repeat,
+    New { warning: Option<String> },
+}
+
+impl<'a> Marks<'a> {
+    pub(super) fn of(table: &'a Table, is_copy: bool) -> Self {
+        Self { sql: table.beside("gear_marks"), table, is_copy }
+    }
+
+    /// Stops if the table has lost a batch. Returns the last stamp of the lineage.
+    pub(super) async fn verify(
+        &self,
+        connection: &mut Connection,
+        delivered: LineagePoint,
+    ) -> Result<u64> {
+        let name = delivered.name();
+        let found = self.parse(connection.row(&self.select(&name)).await?)?;
+        match self.loss(found, delivered.stamp) {
+            Some(loss) => self.refuse(&loss, &name, found.0.max(delivered.stamp)),
+            None => Ok(found.0),
+        }
+    }
+
+    /// Notes a batch in its transaction, which has to be rolled back for a repeat.
+    pub(super) async fn raise(
+        &self,
+        connection: &mut Connection,
+        batch: &Batch<'_>,
+    ) -> Result<Marked> {
+        let (writer, next) = (batch.writer(), batch.number());
+        let mark = self.exchange(connection, &writer, next, "now()").await?;
+        let (name, expected, found) = match batch.link() {
+            Some(link) => {
+                // People delete old marks by their times, and a lineage can be silent for long.
+                let name = link.previous.name();
+                let found = self.exchange(connection, &name, link.stamp, "'infinity'").await?;
+                (name, link.previous.stamp, found)
+            }
+            None => (writer, next - 1, mark),
+        };
+        match self.loss(found, expected) {
+            None if mark.0 >= next => Ok(Marked::Repeat),
+            None => Ok(Marked::New { warning: None }),
+            // The owner of a log may rotate its table while the job is stopped.
+            Some(loss) if !self.is_copy && (mark.0, next) == (0, 1) => {
+                let warning = format!("{loss}; the sink appends only later rows");
+                Ok(Marked::New { warning: Some(warning) })
+            }
+            Some(loss) => self.refuse(&loss, &name, found.0.max(expected)),
+        }
+    }
+
+    /// Makes the other jobs stop that have written to the table, because its rows are replaced.
+    pub(super) async fn end_other_lineages(
+        &self,
+        connection: &mut Connection,
+        own: LineagePoint,
+    ) -> Result<()> {
+        let sql = format!(
+            "DELETE FROM {} WHERE target = {} AND writer LIKE 'lineage-%' AND writer <> '{}'",
+            self.sql,
+            self.table.oid,
+            own.name()
+        );
+        connection.query(&sql).await.map(drop)
+    }
+
+    fn select(&self, name: &str) -> String {
+        format!(
+            "SELECT batch, target::oid FROM {} WHERE writer = {}",
+            self.sql,
+            escape_literal(name)
+        )
+    }
+
+    /// The value of a mark, and the id of its table.
+    fn parse(&self, row: Option<[String; 2]>) -> Result<(u64, u32)> {
+        row.map_or(Ok((0, self.table.oid)), |[value, oid]| Ok((number(&value)?, number(&oid)?)))
+    }
+
+    /// Locks a mark and raises it. Returns what it was.
+    async fn exchange(
+        &self,
+        connection: &mut Connection,
+        name: &str,
+        value: u64,
+        at: &str,
+    ) -> Result<(u64, u32)> {
+        let (marks, oid, writer) = (&self.sql, self.table.oid, escape_literal(name));
+        let sql = format!(
+            "INSERT INTO {marks} VALUES ({writer}, 0, {oid}) ON CONFLICT DO NOTHING; \
+             {} FOR UPDATE; UPDATE {marks} SET batch = greatest(batch, {value}), \
+               target = {oid}, at = {at} WHERE writer = {writer}",
+            self.select(name)
+        );
+        self.parse(connection.row(&sql).await?)
+    }
+
+    fn loss(&self, (value, oid): (u64, u32), expected: u64) -> Option<String> {
+        let (table, marks) = (&self.table.sql, &self.sql);
+        if oid != self.table.oid {
+            return Some(format!(
+                "the table {table} was dropped and created again, or another one has got its name, \
+                 so it may lack earlier rows"
+            ));
+        }
+        (value < expected).then(|| {
+            format!(
+                "the table {table} has lost rows that the job had committed: its database was \
+                 restored or has failed over, another job has replaced them, or {marks} was changed"
+            )
+        })
+    }
+
+    fn refuse<T>(&self, loss: &str, name: &str, value: u64) -> Result<T> {
+        let (marks, oid, writer) = (&self.sql, self.table.oid, escape_literal(name));
+        let repair = if self.is_copy { REPAIR } else { "start from an older savepoint" };
+        stop(format_args!(
+            "{loss}. To repair it, {repair}. To go on without those rows, run `INSERT INTO {marks} \
+             VALUES ({writer}, {value}, {oid}, 'infinity') ON CONFLICT (writer) DO UPDATE \
+             SET batch = {value}, target = {oid}`"
+        ))
+    }
+}

@@ -1,0 +1,50 @@
+//! Replaces the rows of a table by mark and sweep. The table stays the same one, so its views,
+//! rights and foreign keys stay too, and readers find each row that the job has.
+
+use crate::connection::Connection;
+use crate::error::Result;
+use crate::table::{Table, list};
+
+/// A table with the keys of the old rows that the first copy has not written yet.
+pub(super) struct StaleKeys<'a> {
+    pub(super) sql: String,
+    table: &'a Table,
+}
+
+impl<'a> StaleKeys<'a> {
+    pub(super) fn of(table: &'a Table) -> Self {
+        Self { sql: table.beside(&format!("gear_stale_{}", table.oid)), table }
+    }
+
+    fn key(&self, prefix: &str) -> String {
+        list(prefix, self.table.key().iter().map(|column| &column.name))
+    }
+
+    /// Notes all rows as stale.
+    pub(super) async fn fill(&self, connection: &mut Connection) -> Result<()> {
+        let (stale, target, key) = (&self.sql, &self.table.sql, self.key(""));
+        let sql = format!(
+            "DROP TABLE IF EXISTS {stale}; CREATE TABLE {stale} AS SELECT {key} FROM {target}; \
+             ALTER TABLE {stale} ADD PRIMARY KEY ({key}); ANALYZE {stale}"
+        );
+        let remedy = "--replace-rows needs the right to create a table in this schema";
+        connection.query(&sql).await.map(drop).map_err(|it| it.advise_on_right(remedy))
+    }
+
+    /// Deletes the rows that are still stale.
+    pub(super) async fn sweep(&self, connection: &mut Connection) -> Result<()> {
+        let (stale, target) = (&self.sql, &self.table.sql);
+        let sql = format!(
+            "DELETE FROM {target} t USING {stale} s WHERE ({}) = ({})",
+            self.key("t."),
+            self.key("s.")
+        );
+        connection.query(&sql).await.map(drop).map_err(|error| {
+            error.advise("--replace-rows has to delete this old row; allow that, and start again")
+        })
+    }
+
+    pub(super) async fn drop_table(&self, connection: &mut Connection) -> Result<()> {
+        connection.query(&format!("DROP TABLE {}", self.sql)).await.map(drop)
+    }
+}
