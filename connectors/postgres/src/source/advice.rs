@@ -7,7 +7,7 @@
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::catalog::Catalog;
-use super::publication::{Publication, Published};
+use super::publication::{Publication, Published, publishes};
 use crate::connection::Connection;
 use crate::error::{Result, stop};
 
@@ -129,8 +129,9 @@ impl Adviser<'_> {
             )));
         }
         let sql = format!(
-            "SELECT pubname FROM pg_publication p, pg_get_publication_tables(pubname::text) t \
-             WHERE (pubupdate OR pubdelete) AND pubgencols <> 's' AND t.relid IN {family}"
+            "SELECT pubname FROM pg_publication p, pg_class c \
+             WHERE (pubupdate OR pubdelete) AND pubgencols <> 's' AND c.oid IN {family} AND {}",
+            publishes()
         );
         Ok(self.connection.row(&sql).await?.map(|[other]| {
             format!(

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use postgres_protocol::escape::escape_literal;
+
 use super::columns::Sent;
 use super::definition::{Attribute, Definition, Difference, Heap};
 use crate::connection::{Connection, columns};
@@ -202,6 +204,39 @@ impl Catalog {
         }
         Ok(found)
     }
+}
+
+/// For each of these tables that exists, a hash of the versions (`xmin`) of all rows from which
+/// its [`Catalog`] and its place in a publication are read. This is one cheap query for all.
+pub(super) async fn fingerprints(
+    connection: &mut Connection,
+    publication: &str,
+    oids: impl Iterator<Item = u32>,
+) -> Result<BTreeMap<u32, String>> {
+    // The statistics of the catalog can be far off, and this plan must not depend on them.
+    let sql = format!(
+        "SET LOCAL jit = off; SET LOCAL enable_seqscan = off; \
+         WITH RECURSIVE below (root, id, attached) AS ( \
+           SELECT id, id, NULL FROM unnest('{{{}}}'::oid[]) id UNION ALL \
+           SELECT root, inhrelid, i.xmin::text FROM pg_inherits i JOIN below ON inhparent = id) \
+         SELECT root, sum(hashtextextended(concat_ws(' ', id, attached, c.xmin, \
+           (SELECT xmin FROM pg_namespace WHERE oid = relnamespace), \
+           ARRAY(SELECT xmin FROM pg_index WHERE indrelid = id), \
+           CASE WHEN id = root THEN concat( \
+             ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = id AND attnum > 0), \
+             ARRAY(SELECT xmin FROM pg_attrdef WHERE adrelid = id), \
+             ARRAY(SELECT xmin FROM pg_class WHERE relname = c.relname)) END, \
+           (SELECT sum(hashtext(xmin::text)) FROM pg_enum), \
+           (SELECT md5(concat(xmin, \
+               ARRAY(SELECT oid FROM pg_publication_rel WHERE prpubid = p.oid), \
+               ARRAY(SELECT oid FROM pg_publication_namespace WHERE pnpubid = p.oid))) \
+             FROM pg_publication p WHERE pubname = {})), 0)) \
+         FROM below JOIN pg_class c ON c.oid = id GROUP BY root",
+        Vec::from_iter(oids.map(|oid| oid.to_string())).join(","),
+        escape_literal(publication)
+    );
+    let parse = |row| columns(row).and_then(|[oid, hash]| Ok((number(&oid)?, hash)));
+    connection.query(&sql).await?.into_iter().map(parse).collect()
 }
 
 pub(super) fn lost_partition(name: &str) -> Difference {

@@ -396,12 +396,13 @@ async fn drop_what_snapshots_have<Out: Owned>(
     origin: &Origin,
     events: &mut Vec<Event<'_>>,
 ) -> Result<()> {
-    for (snapshot, Snapshot { name, cuts, bounds, .. }) in origin.tables.iter().enumerate() {
+    let resumed = origin.tables.iter().enumerate().filter(|(_, table)| !table.bounds.is_empty());
+    for (snapshot, Snapshot { name, cuts, bounds, .. }) in resumed {
         let is_doubtful = |it: &Changed<'_>| {
             it.relation.snapshot == snapshot && cuts.iter().any(|cut| it.open.0 < *cut)
         };
         let (mut table, mut keys, mut ranges) = (None, Vec::new(), Vec::new());
-        for event in events.iter().filter(|_| !bounds.is_empty()) {
+        for event in events.iter() {
             let Event::Changed(changed @ Changed { relation, change, .. }) = event else {
                 continue;
             };

@@ -20,6 +20,7 @@ mod row;
 mod server;
 mod slot;
 mod snapshot;
+mod snapshot_lock;
 mod stream;
 mod watch;
 
@@ -42,6 +43,7 @@ pub use position::Position;
 use publication::{Publication, Published};
 use row::{Mapped, Row};
 use server::Server;
+use snapshot_lock::SnapshotLock;
 use stream::Stream;
 
 type Decode<Out> = dyn Fn(Change<Row<'_>>, EventTime) -> Result<Out, String> + Send + Sync;
@@ -146,6 +148,7 @@ impl Database {
             keeps_rows: false,
             label: None,
             released: Arc::default(),
+            snapshot_lock: Arc::default(),
             is_gap_saved: AtomicBool::new(false),
             has_worked: AtomicBool::new(false),
         }
@@ -211,6 +214,7 @@ pub struct Changes<Out> {
     label: Option<String>,
     /// The place of the log up to which the server may forget; 0 if it is unknown.
     released: Arc<AtomicU64>,
+    snapshot_lock: Arc<SnapshotLock>,
     /// The last position that was released says that the slot is lost.
     is_gap_saved: AtomicBool,
     has_worked: AtomicBool,

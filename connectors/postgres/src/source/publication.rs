@@ -6,7 +6,7 @@ use postgres_protocol::escape::escape_literal;
 use super::Wanted;
 use super::catalog::Catalog;
 use super::columns::Sent;
-use super::definition::Definition;
+use super::definition::{Definition, Difference};
 use super::kept::Layout;
 use super::position::Position;
 use super::server::BEGIN_AGAIN;
@@ -31,7 +31,8 @@ pub(super) struct Publication {
 impl Publication {
     pub(super) async fn find(connection: &mut Connection, name: &str) -> Result<Self> {
         let sql = format!(
-            "SELECT NOT EXISTS (SELECT FROM pg_publication_tables t WHERE t.pubname = p.pubname), \
+            "SELECT NOT puballtables AND p.oid NOT IN (SELECT prpubid FROM pg_publication_rel \
+                 UNION ALL SELECT pnpubid FROM pg_publication_namespace), \
                pubviaroot, to_jsonb(p) ->> 'pubgencols', \
                pubinsert, pubupdate, pubdelete, pubtruncate \
              FROM pg_publication p WHERE pubname = {}",
@@ -70,6 +71,8 @@ pub(super) struct Published {
     filter: String,
     /// See [`membership`]; empty if the publication lacks the table.
     pub(super) membership: String,
+    /// The publication names it, so PostgreSQL refuses to make it unlogged.
+    is_named: bool,
     /// The columns that the publication's list leaves out.
     unlisted: Vec<String>,
     sends_generated: bool,
@@ -92,9 +95,14 @@ impl Published {
             return again(format_args!("the table {} is being altered", table.sql));
         }
         let membership = membership(connection, &publication.name, table.oid).await?;
+        // The list of columns and the filter do not count if the whole schema is published too.
         let sql = format!(
-            "SELECT unnest(attnames), coalesce(rowfilter, 'true') {}",
-            in_publication(&publication.name, table.oid)
+            "SELECT attname, coalesce(pg_get_expr(prqual, prrelid), 'true') FROM pg_publication p \
+             JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid \
+             JOIN pg_attribute ON attrelid = c.oid AND (prattrs IS NULL OR attnum = ANY (prattrs)) \
+             WHERE pubname = {} AND c.oid = {} AND NOT EXISTS ({OF_SCHEMA})",
+            escape_literal(&publication.name),
+            table.oid
         );
         let rows = connection.query(&sql).await?.into_iter().map(columns);
         let listed: Vec<[String; 2]> = rows.collect::<Result<_>>()?;
@@ -102,7 +110,8 @@ impl Published {
         let names = table.columns.iter().map(|it| it.name.clone());
         Ok(Self {
             unlisted: names.filter(|it| !listed.is_empty() && is_unlisted(it)).collect(),
-            filter: listed.first().map(|[_, filter]| filter.clone()).unwrap_or_default(),
+            filter: listed.first().map_or("true", |[_, filter]| filter).to_owned(),
+            is_named: !listed.is_empty(),
             membership: membership.unwrap_or_default(),
             sends_generated: publication.sends_generated,
             is_kept: false,
@@ -176,6 +185,16 @@ impl Published {
         self.catalog.definition(|name| self.is_sent(name) && wanted.field(name, &sent).is_some())
     }
 
+    /// A load between `SET UNLOGGED` and `SET LOGGED` sends nothing, and leaves only a new file.
+    pub(super) fn unlogged_load(&self, old: &Definition, new: &Definition) -> Option<Difference> {
+        (!self.is_named && old.heap(old.oid) != new.heap(new.oid)).then(|| {
+            Difference::Doubtful(
+                "was rewritten or truncated, or has been unlogged".into(),
+                "; the job gets no changes from the time in which a table is unlogged",
+            )
+        })
+    }
+
     /// Why the job would get wrong rows of this table. `read` has the ids of all that it reads.
     pub(super) fn defects<Out>(&self, wanted: &Wanted<Out>, read: &[u32]) -> Vec<String> {
         let (table, mut defects) = (&self.table.sql, Vec::new());
@@ -229,13 +248,25 @@ impl Published {
     }
 }
 
-/// The end of a query about a table's row in the publication.
-fn in_publication(publication: &str, oid: u32) -> String {
+/// The rows of the catalog that put the table `c`, or its schema, into the publication `p`.
+const OF_TABLE: &str =
+    "SELECT oid FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid = c.oid";
+const OF_SCHEMA: &str =
+    "SELECT oid FROM pg_publication_namespace WHERE pnpubid = p.oid AND pnnspid = c.relnamespace";
+
+/// The condition that the publication `p` sends changes under the name of the table `c`. From
+/// PostgreSQL 16 on, `pg_publication_tables` would lock all its tables, and fail if one is dropped.
+pub(super) fn publishes() -> String {
+    let own = format!(
+        "(c.relpersistence = 'p' AND (puballtables OR EXISTS ({OF_TABLE}) OR EXISTS ({OF_SCHEMA})))"
+    );
+    let above = format!(
+        "EXISTS (SELECT FROM pg_partition_ancestors(c.oid) WHERE relid <> c.oid \
+         AND (SELECT {own} FROM pg_class c WHERE c.oid = relid))"
+    );
     format!(
-        "FROM pg_publication_tables JOIN pg_publication p USING (pubname) \
-         WHERE pubname = {} AND (schemaname, tablename) = (SELECT nspname, relname \
-           FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = {oid})",
-        escape_literal(publication)
+        "CASE WHEN pubviaroot THEN {own} AND NOT {above} \
+         ELSE c.relkind = 'r' AND ({own} OR {above}) END"
     )
 }
 
@@ -248,10 +279,10 @@ pub(super) async fn membership(
 ) -> Result<Option<String>> {
     let sql = format!(
         "SELECT concat_ws(' ', p.oid, pubinsert, pubupdate, pubdelete, pubtruncate, \
-           (SELECT oid FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid = {oid}), \
-           (SELECT n.oid FROM pg_publication_namespace n JOIN pg_class c ON pnnspid = relnamespace \
-             WHERE pnpubid = p.oid AND c.oid = {oid})) {}",
-        in_publication(publication, oid)
+           ({OF_TABLE}), ({OF_SCHEMA})) \
+         FROM pg_publication p, pg_class c WHERE pubname = {} AND c.oid = {oid} AND {}",
+        escape_literal(publication),
+        publishes()
     );
     Ok(connection.row(&sql).await?.map(|[it]| it))
 }

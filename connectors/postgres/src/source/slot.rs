@@ -1,30 +1,76 @@
 //! The replication slot, which keeps the changes that a job has not released.
 
-use postgres_protocol::escape::escape_literal;
+use std::pin::pin;
+use std::time::Duration;
+
+use gear_connectors::kit::Reporter;
+use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::position::Lsn;
+use super::server::WAITS_FOR_WRITERS;
 use crate::connection::Connection;
-use crate::error::{Result, stop};
+use crate::error::{Result, stop, unexpected};
 use crate::table::number;
+
+/// A busy primary logs its running transactions every 15 seconds.
+const CREATION_WARNING: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
     /// It has forgotten all before this place.
     pub(super) confirmed: Lsn,
     pub(super) kept_bytes: u64,
-    /// The server has invalidated it.
-    pub(super) is_lost: bool,
+    /// Why the server has invalidated it, if it has.
+    pub(super) invalidation: Option<&'static str>,
+}
+
+/// Explains `invalidation_reason`, which PostgreSQL has since version 17.
+fn explain(reason: &str, is_conflicting: bool) -> &'static str {
+    match reason {
+        "idle_timeout" => "the job was stopped for longer than `idle_replication_slot_timeout`",
+        "rows_removed" => "the primary has removed rows of the catalog; set `hot_standby_feedback`",
+        "wal_level_insufficient" => "the primary lacks `wal_level = logical`",
+        "" if is_conflicting => "a conflict with the recovery; set `hot_standby_feedback`",
+        "" | "wal_removed" => "it has kept more of the log than `max_slot_wal_keep_size`",
+        _ => "`pg_replication_slots` has its `invalidation_reason`",
+    }
+}
+
+/// Creates a slot with these options, and returns where its changes begin.
+pub(super) async fn create(
+    replication: &mut Connection,
+    name: &str,
+    options: &str,
+    reporter: &Reporter,
+) -> Result<Lsn> {
+    let sql = format!("CREATE_REPLICATION_SLOT {} {options}", escape_identifier(name));
+    let mut creation = pin!(replication.row(&sql));
+    let created = match tokio::time::timeout(CREATION_WARNING, &mut creation).await {
+        Ok(created) => created,
+        Err(_) => {
+            reporter.warn(format_args!(
+                "{WAITS_FOR_WRITERS}. A standby also waits until its primary logs the running \
+                 transactions; if that is idle, run `SELECT pg_log_standby_snapshot()` there"
+            ));
+            creation.await
+        }
+    };
+    let [_, lsn, _, _] =
+        created.map_err(|it| it.advise_on_lock(WAITS_FOR_WRITERS))?.ok_or_else(unexpected)?;
+    number(&lsn)
 }
 
 pub(super) async fn find(connection: &mut Connection, name: &str) -> Result<Option<Slot>> {
     let sql = format!(
         "SELECT confirmed_flush_lsn, coalesce(greatest(0, CASE WHEN pg_is_in_recovery() \
            THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END - restart_lsn), 0), \
-           wal_status, plugin = 'pgoutput' AND database = current_database() \
-         FROM pg_replication_slots WHERE slot_name = {}",
+           wal_status, plugin = 'pgoutput' AND database = current_database(), \
+           to_jsonb(s) ->> 'invalidation_reason', to_jsonb(s) ->> 'conflicting' \
+         FROM pg_replication_slots s WHERE slot_name = {}",
         escape_literal(name)
     );
-    let Some([confirmed, kept, status, fits]) = connection.row(&sql).await? else {
+    let Some([confirmed, kept, status, fits, reason, conflicts]) = connection.row(&sql).await?
+    else {
         return Ok(None);
     };
     if fits != "t" {
@@ -33,7 +79,7 @@ pub(super) async fn find(connection: &mut Connection, name: &str) -> Result<Opti
     Ok(Some(Slot {
         confirmed: number(&confirmed)?,
         kept_bytes: number(&kept)?,
-        is_lost: status == "lost",
+        invalidation: (status == "lost").then(|| explain(&reason, conflicts == "true")),
     }))
 }
 
@@ -41,8 +87,8 @@ pub(super) async fn find(connection: &mut Connection, name: &str) -> Result<Opti
 /// how many bytes of the log the slot keeps.
 pub(super) fn check(slot: Option<Slot>, lsn: Lsn, remedy: &str) -> Result<u64> {
     match slot {
-        Some(Slot { is_lost: true, .. }) => stop(format_args!(
-            "the server has dropped changes that the slot kept (`max_slot_wal_keep_size`); {remedy}"
+        Some(Slot { invalidation: Some(reason), .. }) => stop(format_args!(
+            "the server has dropped changes that the slot kept ({reason}); {remedy}"
         )),
         Some(Slot { confirmed, kept_bytes, .. }) if confirmed <= lsn => Ok(kept_bytes),
         Some(Slot { confirmed, .. }) => stop(format_args!(

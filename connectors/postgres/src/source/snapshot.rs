@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use gear_connectors::kit::Output;
+use gear_connectors::kit::{Output, Reporter};
 use gear_core::api::Owned;
 use tokio::task::AbortHandle;
 
@@ -13,9 +13,10 @@ use super::keyless::{self, LastRow};
 use super::position::{Key, Lsn, Position, Snapshot};
 use super::publication::Published;
 use super::row::{Mapped, Row};
-use super::server::{BEGIN_AGAIN, NOW, Server, WAITS_FOR_WRITERS, literal};
+use super::server::{BEGIN_AGAIN, NOW, Server, literal};
+use super::snapshot_lock::{SnapshotLock, WatchedSession, slot_of};
 use super::stream::{Stream, Until};
-use super::{Changes, Wanted};
+use super::{Changes, Wanted, slot};
 use crate::connection::Connection;
 use crate::error::{Error, Result, again, stop, unexpected};
 use crate::table::{list, number};
@@ -37,7 +38,14 @@ pub(super) async fn read<Out: Owned>(
         return Ok(());
     }
     let mut connection = server.replication().await?;
-    let (cut, at) = begin(&mut connection).await?;
+    let lock = &server.changes.snapshot_lock;
+    if lock.has_given_way() {
+        // A sort of the whole table might never end between two migrations.
+        connection.query("SET enable_sort = off").await?;
+    }
+    let SnapshotTransaction { cut, at, session: _session } =
+        begin(&mut connection, lock, &server.reporter).await?;
+    connection.query("SAVEPOINT unlocked").await?;
     server.check_timeline().await?;
     for place in places {
         let (wanted, before) = (&wanted[place], server.tables[place].catalog.clone());
@@ -81,6 +89,7 @@ pub(super) async fn read<Out: Owned>(
         copy.read(server, place, &mut connection, position, out).await?;
         position.key = None;
         out.advance(position.clone()).await;
+        connection.query("ROLLBACK TO unlocked").await?;
     }
     Ok(())
 }
@@ -224,17 +233,23 @@ pub(super) fn key_of(line: &str, key_len: usize) -> Key {
     line[..end.unwrap_or(line.len())].into()
 }
 
-/// Begins a transaction that sees exactly what has committed before a place in the log. Only a new
-/// slot gives that. Returns the place and the server's time.
-pub(super) async fn begin(connection: &mut Connection) -> Result<(Lsn, i64)> {
+/// A transaction that sees exactly what has committed before `cut`, at the server's time `at`.
+pub(super) struct SnapshotTransaction {
+    pub(super) cut: Lsn,
+    pub(super) at: i64,
+    pub(super) session: WatchedSession,
+}
+
+/// Only a new slot gives such a transaction.
+pub(super) async fn begin(
+    connection: &mut Connection,
+    lock: &Arc<SnapshotLock>,
+    reporter: &Reporter,
+) -> Result<SnapshotTransaction> {
     let sql = &format!("SELECT pg_backend_pid(), {NOW}");
     let [process, at] = connection.row(sql).await?.ok_or_else(unexpected)?;
+    let (process, options) = (number(&process)?, "TEMPORARY LOGICAL pgoutput (SNAPSHOT 'use')");
     connection.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await?;
-    let sql = format!(
-        "CREATE_REPLICATION_SLOT gear_snapshot_{} TEMPORARY LOGICAL pgoutput (SNAPSHOT 'use')",
-        number::<u32>(&process)?
-    );
-    let created = connection.row(&sql).await.map_err(|it| it.advise_on_lock(WAITS_FOR_WRITERS))?;
-    let [_, cut, _, _] = created.ok_or_else(unexpected)?;
-    Ok((number(&cut)?, number(&at)?))
+    let cut = slot::create(connection, &slot_of(process), options, reporter).await?;
+    Ok(SnapshotTransaction { cut, at: number(&at)?, session: lock.watch(process) })
 }

@@ -120,6 +120,19 @@ impl Stream {
         })
     }
 
+    /// Reads up to a cut. A stream that has failed has dropped messages, so no caller may take its
+    /// error for one that only delays a resync.
+    pub(super) async fn catch_up<Out: Owned>(
+        &mut self,
+        server: &mut Server<'_, Out>,
+        position: &mut Position,
+        cut: Lsn,
+        out: &mut Output<Changes<Out>>,
+    ) -> Result<()> {
+        let read = self.read(server, position, Until::Cut(cut), out).await;
+        read.map_err(|error| Error::Other(error.failure(true)))
+    }
+
     pub(super) async fn read<Out: Owned>(
         &mut self,
         server: &mut Server<'_, Out>,

@@ -1,6 +1,7 @@
 //! Looks at what no message of the replication tells: the slot, the publication and the catalog.
 //! It runs beside the reader, which stands still under back-pressure, just when the slot grows.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,15 +9,18 @@ use std::time::Duration;
 
 use gear_connectors::kit::Reporter;
 
-use super::catalog::Catalog;
+use super::catalog::{Catalog, fingerprints};
 use super::position::Lsn;
 use super::publication::{Published, changed_publication, membership};
 use super::server::BEGIN_AGAIN;
 use super::slot;
+use super::snapshot_lock::SnapshotLock;
 use crate::connection::Connection;
 use crate::error::{Result, again, stop};
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often in that time it looks whether a statement waits for a snapshot.
+const LOOKS_AT_LOCKS: u32 = 10;
 
 pub(super) struct Watch {
     pub(super) connection: Connection,
@@ -30,19 +34,27 @@ pub(super) struct Watch {
     /// Where the read has begun, and up to where it has let the server forget since then.
     pub(super) begun: Lsn,
     pub(super) released: Arc<AtomicU64>,
+    pub(super) snapshot_lock: Arc<SnapshotLock>,
     pub(super) reporter: Reporter,
 }
 
 impl Watch {
     pub(super) async fn run(mut self) -> Result<Infallible> {
+        let mut known = BTreeMap::new();
         loop {
             let slot = slot::find(&mut self.connection, &self.slot).await?;
             // It is loaded second, so it is at least what the server had heard.
             let released = Lsn(self.released.load(Ordering::Relaxed));
             self.reporter
                 .gauge("wal_bytes", slot::check(slot, self.begun.max(released), BEGIN_AGAIN)?);
+            let oids = self.tables.iter().map(|(_, published)| published.table.oid);
+            let present = fingerprints(&mut self.connection, &self.publication, oids).await?;
             for ((name, published), is_altered) in self.tables.iter_mut().zip(&*self.is_altered) {
                 let table = &published.table;
+                if present.get(&table.oid).is_some_and(|it| known.get(&table.oid) == Some(it)) {
+                    continue;
+                }
+                self.snapshot_lock.give_way(&mut self.connection, &self.reporter).await?;
                 match membership(&mut self.connection, &self.publication, table.oid).await? {
                     None => {
                         return stop(format_args!(
@@ -63,7 +75,11 @@ impl Watch {
                 is_altered.fetch_or(now != published.catalog, Ordering::Relaxed);
                 published.catalog = now;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            known = present;
+            for _ in 0..LOOKS_AT_LOCKS {
+                tokio::time::sleep(LOOK_EVERY / LOOKS_AT_LOCKS).await;
+                self.snapshot_lock.give_way(&mut self.connection, &self.reporter).await?;
+            }
         }
     }
 }

@@ -28,17 +28,18 @@ impl Kept {
         lsn: Lsn,
         keeps_all_tables: bool,
         label: Option<&str>,
-    ) -> Result<Option<&'static str>> {
+    ) -> Result<Option<String>> {
         let Err(refusal) = slot::check(slot, lsn, self.remedy()) else { return Ok(None) };
         let has_consent = self.is_new_label(label);
-        let can_heal = slot.is_none_or(|it| it.is_lost) && keeps_all_tables;
+        let can_heal = slot.is_none_or(|it| it.invalidation.is_some()) && keeps_all_tables;
+        let why = slot.map_or("it is gone", |it| it.invalidation.unwrap_or("it is ahead"));
         match self.slot {
             SlotState::Intact | SlotState::Replaced if !has_consent && !can_heal => Err(refusal),
             SlotState::Replaced if !has_consent => stop(format_args!(
-                "the slot was lost again before the tables had been read again, so that may never \
-                 end; raise `max_slot_wal_keep_size`, and then, {CONSENT}"
+                "the slot was lost again ({why}) before the tables had been read again, so that \
+                 may never end; remove the cause, and then, {CONSENT}"
             )),
-            _ => Ok(Some("the slot has lost changes")),
+            _ => Ok(Some(format!("the slot has lost changes ({why})"))),
         }
     }
 }

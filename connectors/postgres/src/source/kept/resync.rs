@@ -3,6 +3,7 @@
 //! Each turn has a snapshot of its own, and first streams all tables exactly up to its cut. Kept
 //! and read rows are then of one moment, so they can be compared, and no change has to be dropped.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,9 +14,10 @@ use super::{Buffers, CONSENT, Keeper, Kept, Phase, Resync, SlotState};
 use crate::connection::Connection;
 use crate::copy;
 use crate::error::{Error, Result, stop};
-use crate::source::position::Position;
+use crate::source::position::{Lsn, Position};
 use crate::source::publication::Published;
 use crate::source::server::{Server, WAITS_FOR_WRITERS};
+use crate::source::snapshot::SnapshotTransaction;
 use crate::source::stream::{Stream, Until};
 use crate::source::{Changes, snapshot};
 
@@ -24,7 +26,9 @@ const TURN: Duration = Duration::from_secs(2);
 /// For how long they wait for open transactions or a lock. It doubles with each try that fails.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 const PATIENCE_MAX: Duration = Duration::from_secs(8);
-/// The stream then runs this many times as long.
+/// While a standby makes a snapshot, the stream stays this far behind, so as not to pass its cut.
+const STANDBY_LAG: Duration = Duration::from_millis(500);
+/// After a try that has failed, the stream runs this many times as long as it has waited.
 const STREAM_TIMES: u32 = 2;
 /// The warning about a delay is repeated after this many tries, which take about ten minutes.
 const TRIES_PER_WARNING: u32 = 24;
@@ -104,6 +108,29 @@ impl Turns {
         }
     }
 
+    /// Waits for the snapshot of a turn. A standby can take any time, so it streams meanwhile.
+    async fn begin<Out: Owned>(
+        &self,
+        connection: &mut Connection,
+        stream: &mut Stream,
+        server: &mut Server<'_, Out>,
+        position: &mut Position,
+        out: &mut Output<Changes<Out>>,
+    ) -> Result<SnapshotTransaction> {
+        let (reporter, mut streamed) = (server.reporter.clone(), Lsn(0));
+        let mut begin = pin!(snapshot::begin(connection, &server.changes.snapshot_lock, &reporter));
+        loop {
+            let replayed = server.replayed().await?;
+            let patience = replayed.map_or(self.patience() + TURN, |_| STANDBY_LAG);
+            if let Ok(begun) = tokio::time::timeout(patience, &mut begin).await {
+                let passed = || Error::of_lock("the stream has passed the snapshot of the standby");
+                return Some(begun?).filter(|it| it.cut >= streamed).ok_or_else(passed);
+            }
+            streamed = replayed.ok_or_else(|| Error::of_lock(WAITS_FOR_WRITERS))?;
+            stream.catch_up(server, position, streamed, out).await?;
+        }
+    }
+
     async fn take<Out: Owned>(
         &mut self,
         index: usize,
@@ -120,11 +147,13 @@ impl Turns {
         // A plan that sorts would do so for the whole rest of the table, in each turn.
         let millis = self.patience().as_millis();
         connection.query(&format!("SET lock_timeout = {millis}; SET enable_sort = off")).await?;
-        let begun = tokio::time::timeout(self.patience() + TURN, snapshot::begin(&mut connection));
-        let (cut, at) = begun.await.map_err(|_| Error::of_lock(WAITS_FOR_WRITERS))??;
-        // A stream that has failed has dropped messages, so its error never just delays the turn.
-        let caught_up = stream.read(server, position, Until::Cut(cut), out).await;
-        caught_up.map_err(|error| Error::Other(error.failure(true)))?;
+        let began = Instant::now();
+        let SnapshotTransaction { cut, at, session: _session } =
+            self.begin(&mut connection, stream, server, position, out).await?;
+        // On a standby, short turns between long waits would never get through a large table.
+        let length =
+            server.replayed().await?.map_or(TURN, |_| began.elapsed().clamp(TURN, PATIENCE_MAX));
+        stream.catch_up(server, position, cut, out).await?;
         if !server.lock(&mut connection, place, &before).await? {
             return server
                 .compare_altered(&mut position.origin, &mut position.kept)
@@ -143,7 +172,7 @@ impl Turns {
         }
         let (layout, buffers) = (&published.layout(wanted, position), &mut Buffers::default());
         let mut keeper = Keeper { wanted, layout, position, out, buffers, at };
-        let end = Instant::now() + TURN;
+        let end = Instant::now() + length;
         while let Some(phase) = keeper.phase().filter(|_| Instant::now() < end) {
             if matches!(phase, Phase::Sweep(_))
                 || keeper.read_rows(&mut connection, published, end).await?

@@ -296,7 +296,9 @@ fn a_resync_that_has_to_wait_backs_off_and_repeats_its_warning() {
 #[test]
 fn only_a_slot_that_is_lost_for_the_first_time_heals_without_consent() {
     use SlotState::{Intact, Lost, Replaced};
-    let at = |lsn, is_lost| Some(Slot { confirmed: Lsn(lsn), kept_bytes: 0, is_lost });
+    let at = |lsn, is_lost: bool| {
+        Some(Slot { confirmed: Lsn(lsn), kept_bytes: 0, invalidation: is_lost.then_some("") })
+    };
     for (state, slot, keeps_all, heals) in [
         (Intact, None, true, true),
         (Intact, at(5, true), true, true),

@@ -240,6 +240,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
             let columns: Vec<_> = old.columns.iter().map(|it| it.sent.clone()).collect();
             let mut all = old.differences(&new, |it| wanted.field(it, &columns).is_some());
             all.extend(catalog.partition_differences(&mut self.connection, old, &earlier).await?);
+            all.extend(published.unlogged_load(old, &new));
             all.iter().try_for_each(|difference| self.report(index, difference, kept))?;
         }
         kept.follow_partitions(name, catalog, &self.reporter);
@@ -294,10 +295,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
 
     pub(super) async fn replication(&self) -> Result<Connection> {
         let opened = Connection::open(&self.changes.database, true).await;
-        let mut connection = opened.map_err(|error| match error.is(&["42501"]) {
-            true => error.advise(NEEDS_REPLICATION),
-            false => error,
-        })?;
+        let mut connection = opened.map_err(|error| error.advise_on_right(NEEDS_REPLICATION))?;
         connection.query(&format!("{}; {REPLICATION_SETTINGS}", settings(Scope::Session))).await?;
         Ok(connection)
     }
@@ -318,6 +316,12 @@ impl<'a, Out: Owned> Server<'a, Out> {
         }
     }
 
+    /// Up to where the server has the log of its primary, if it is a standby.
+    pub(super) async fn replayed(&mut self) -> Result<Option<Lsn>> {
+        let sql = "SELECT pg_last_wal_replay_lsn() WHERE pg_is_in_recovery()";
+        self.connection.row(sql).await?.map(|[lsn]| number(&lsn)).transpose()
+    }
+
     /// The server's time.
     pub(super) async fn now(&mut self) -> Result<i64> {
         let [now] = self.connection.row(&format!("SELECT {NOW}")).await?.ok_or_else(unexpected)?;
@@ -336,6 +340,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
             ignores_schema_changes: self.changes.ignores_schema_changes,
             begun,
             released: Arc::clone(released),
+            snapshot_lock: Arc::clone(&self.changes.snapshot_lock),
             reporter: self.reporter.clone(),
         };
         Ok(self.watch.spawn(watch.run()))

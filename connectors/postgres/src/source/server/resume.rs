@@ -8,7 +8,7 @@ use gear_connectors::kit::Output;
 use gear_core::api::Owned;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use super::{BEGIN_AGAIN, Server, WAITS_FOR_WRITERS, replaced};
+use super::{BEGIN_AGAIN, Server, replaced};
 use crate::connection::Connection;
 use crate::error::{Result, again, unexpected};
 use crate::source::kept::{self, SlotState};
@@ -49,7 +49,7 @@ impl<Out: Owned> Server<'_, Out> {
                     let keeps_all = self.tables.iter().all(|it| it.is_kept);
                     position.kept.gap_of_slot(slot, position.lsn, keeps_all, label)?
                 } else {
-                    Some(position.kept.gap_of_server(label)?)
+                    Some(position.kept.gap_of_server(label)?.to_owned())
                 };
                 (position, gap)
             }
@@ -66,9 +66,12 @@ impl<Out: Owned> Server<'_, Out> {
         kept::follow_tables(self, &mut position, end);
         self.check_snapshots(&mut position)?;
         if let Some(cause) = gap {
-            self.save_gap(&mut position, cause, out).await;
+            self.save_gap(&mut position, &cause, out).await;
             let name = &self.changes.slot;
-            if slot::find(&mut self.connection, name).await?.is_some_and(|it| it.is_lost) {
+            if slot::find(&mut self.connection, name)
+                .await?
+                .is_some_and(|it| it.invalidation.is_some())
+            {
                 replication
                     .query(&format!("DROP_REPLICATION_SLOT {}", escape_identifier(name)))
                     .await?;
@@ -89,11 +92,8 @@ impl<Out: Owned> Server<'_, Out> {
             // A standby refuses the option.
             let can_fail_over = self.version >= VERSION_WITH_FAILOVER && is_primary;
             let failover = if can_fail_over { ", FAILOVER" } else { "" };
-            let slot = escape_identifier(&self.changes.slot);
-            let sql = format!(
-                "CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput (SNAPSHOT 'nothing'{failover})"
-            );
-            replication.query(&sql).await.map_err(|it| it.advise_on_lock(WAITS_FOR_WRITERS))?;
+            let options = format!("LOGICAL pgoutput (SNAPSHOT 'nothing'{failover})");
+            slot::create(replication, &self.changes.slot, &options, &self.reporter).await?;
         }
         let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
         let lsn = slot.ok_or_else(unexpected)?.confirmed;

@@ -1,0 +1,73 @@
+//! A snapshot gives way to a migration, as autovacuum does.
+//!
+//! Its lock only conflicts with statements such as `ALTER TABLE`, but all queries of the
+//! application queue up behind one of those. Under back-pressure the reader stands still, so the
+//! watch ends its session. The next read goes on behind the last key.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+
+use gear_connectors::kit::Reporter;
+
+use crate::connection::Connection;
+use crate::error::Result;
+
+/// The session that reads the rows of tables.
+#[derive(Default)]
+pub(super) struct SnapshotLock {
+    /// Its process on the server; 0 if there is none.
+    process: AtomicU32,
+    has_given_way: AtomicBool,
+}
+
+/// The session is watched until this is dropped.
+pub(super) struct WatchedSession(Arc<SnapshotLock>);
+
+impl Drop for WatchedSession {
+    fn drop(&mut self) {
+        self.0.process.store(0, Ordering::Relaxed);
+    }
+}
+
+/// The name of the temporary slot of a session.
+pub(super) fn slot_of(process: u32) -> String {
+    format!("gear_snapshot_{process}")
+}
+
+impl SnapshotLock {
+    pub(super) fn watch(self: &Arc<Self>, process: u32) -> WatchedSession {
+        self.process.store(process, Ordering::Relaxed);
+        WatchedSession(Arc::clone(self))
+    }
+
+    pub(super) fn has_given_way(&self) -> bool {
+        self.has_given_way.load(Ordering::Relaxed)
+    }
+
+    /// Ends the session if another one waits for it.
+    pub(super) async fn give_way(&self, connection: &mut Connection, to: &Reporter) -> Result<()> {
+        let process @ 1.. = self.process.load(Ordering::Relaxed) else { return Ok(()) };
+        // The slot shows that no later session has got the number of the process.
+        let sql = format!(
+            "SELECT relation::regclass, pg_terminate_backend({process}) \
+             FROM pg_locks, pg_replication_slots WHERE slot_name = '{}' \
+               AND CASE WHEN locktype = 'relation' AND NOT granted \
+                 THEN {process} = ANY (pg_blocking_pids(pid)) END LIMIT 1",
+            slot_of(process)
+        );
+        match connection.row(&sql).await {
+            Ok(None) => {}
+            Ok(Some([table, _])) => {
+                self.has_given_way.store(true, Ordering::Relaxed);
+                to.warn(format_args!(
+                    "a statement waits to lock {table}, so the source lets it pass, and then reads \
+                     on behind its last row"
+                ));
+            }
+            // An administrator can withhold these functions.
+            Err(error) if error.is_of_right() => self.process.store(0, Ordering::Relaxed),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+}
