@@ -127,6 +127,8 @@ pub(super) struct Decoder {
     described: Vec<(u32, u32, String)>,
     /// What earlier reads have passed of a transaction.
     passed: (Lsn, u64),
+    /// Earlier transactions come again only for the [check](super::history) of the log.
+    begun: Lsn,
     /// The present transaction with its changes so far, and its time.
     open: Option<((Lsn, u64), i64)>,
 }
@@ -142,8 +144,19 @@ impl Decoder {
             partial: BTreeMap::new(),
             described: Vec::new(),
             passed: position.open,
+            begun: position.lsn,
             open: None,
         }
+    }
+
+    /// Where the present transaction has committed.
+    #[inline]
+    pub(super) fn commit(&self) -> Option<Lsn> {
+        self.open.map(|((commit, _), _)| commit)
+    }
+
+    fn is_repeated(&self) -> bool {
+        self.commit().is_some_and(|commit| commit < self.begun)
     }
 
     /// Completes the events of some messages with what only the server's catalog tells.
@@ -198,7 +211,8 @@ impl Decoder {
                 } else if let Some(root) = root {
                     self.partial.insert((root, oid), unkeyed.into_iter().map(Into::into).collect());
                     self.partial.retain(|_, unkeyed| !unkeyed.is_empty());
-                    self.described.push((root, oid, name.to_owned()));
+                    let new = (!self.is_repeated()).then(|| (root, oid, name.to_owned()));
+                    self.described.extend(new);
                 }
                 self.relations.insert(oid, relation.map(Arc::new));
             }
@@ -214,8 +228,7 @@ impl Decoder {
                         change has come without its old row";
                     events.extend(self.refusal(&relation, what));
                 }
-                let commit = self.open.map(|((commit, _), _)| commit);
-                if !is_partial || self.counts_after.is_some() && commit > self.counts_after {
+                if !is_partial || self.counts_after.is_some() && self.commit() > self.counts_after {
                     let row = RowImages { old, new, is_partial };
                     self.row(server.changes, relation, row, message, events)?;
                 }
@@ -227,7 +240,7 @@ impl Decoder {
     /// Stops the job, unless the snapshot has what the present transaction did to a table.
     fn refusal<'a>(&self, relation: &Relation, what: &str) -> Option<Event<'a>> {
         let table = &self.origin.tables[relation.snapshot];
-        (!self.is_before(table))
+        (!self.is_before(table) && !self.is_repeated())
             .then(|| Event::Stop(format!("the table `{}` {what}; {BEGIN_AGAIN}", table.name)))
     }
 
@@ -236,7 +249,7 @@ impl Decoder {
             return;
         };
         let (table, snapshot) = (relation.table, &self.origin.tables[relation.snapshot]);
-        if server.changes.ignores_truncate || self.is_before(snapshot) {
+        if server.changes.ignores_truncate || self.is_before(snapshot) || self.is_repeated() {
             return;
         }
         if relation.layout.is_none() {
@@ -357,10 +370,8 @@ impl Decoder {
         let is_new = |it: &Arc<Relation>| !self.is_before(&self.origin.tables[it.snapshot]);
         let Some(relation) = relation.filter(is_new) else { return Ok(()) };
         if relation.layout.is_some() && !old.iter().chain(&new).all(|it| relation.has_key(it)) {
-            events.push(Event::Unseen(
-                relation.table,
-                Difference::Breaking("has sent a change without its key".into()),
-            ));
+            let what = Difference::Breaking("has sent a change without its key".into());
+            events.extend((!self.is_repeated()).then_some(Event::Unseen(relation.table, what)));
             return Ok(());
         }
         let halves = match (old, new) {
@@ -379,7 +390,7 @@ impl Decoder {
         };
         for (open, half) in [(commit, count - 1), (commit, count)].into_iter().zip(halves) {
             if let Some((change, moved)) = half.filter(|_| open > self.passed) {
-                if !relation.is_compared.load(Ordering::Relaxed) {
+                if !relation.is_compared.load(Ordering::Relaxed) && !self.is_repeated() {
                     self.compare(changes, &relation, events);
                 }
                 let relation = Arc::clone(&relation);

@@ -11,6 +11,7 @@ mod catalog;
 mod columns;
 mod decoder;
 mod definition;
+mod history;
 mod kept;
 mod keyless;
 mod pgoutput;
@@ -26,7 +27,7 @@ mod watch;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::{Shape, fields_without_column};
@@ -35,9 +36,10 @@ use gear_core::api::Owned;
 use gear_core::time::EventTime;
 use serde::de::DeserializeOwned;
 
-use super::error::stop;
+use super::error::{self, again, stop};
 use super::{Change, Database};
 use columns::Sent;
+use history::StreamGap;
 use kept::{SlotState, Turns};
 pub use position::Position;
 use publication::{Publication, Published};
@@ -149,6 +151,7 @@ impl Database {
             label: None,
             released: Arc::default(),
             snapshot_lock: Arc::default(),
+            stream_gap: Mutex::default(),
             is_gap_saved: AtomicBool::new(false),
             has_worked: AtomicBool::new(false),
         }
@@ -198,10 +201,6 @@ impl Database {
 ///   changes for that. The job warns; delete or insert the rows instead.
 /// - A new partition lacks `REPLICA IDENTITY FULL`, which it does not inherit: the source warns,
 ///   and prints the statement. The first update or delete there stops the job.
-///
-/// A disk image that is restored without a recovery keeps its timeline. The job notices it only
-/// while the server's log is shorter than it was, so start the job before the application, or give
-/// it new state.
 pub struct Changes<Out> {
     database: Database,
     publication: String,
@@ -215,6 +214,7 @@ pub struct Changes<Out> {
     /// The place of the log up to which the server may forget; 0 if it is unknown.
     released: Arc<AtomicU64>,
     snapshot_lock: Arc<SnapshotLock>,
+    stream_gap: Mutex<Option<StreamGap>>,
     /// The last position that was released says that the slot is lost.
     is_gap_saved: AtomicBool,
     has_worked: AtomicBool,
@@ -268,6 +268,16 @@ impl<Out: Owned> Changes<Out> {
     pub fn read_again(mut self, label: &str) -> Self {
         self.label = Some(label.to_owned());
         self
+    }
+
+    fn stream_gap(&self) -> MutexGuard<'_, Option<StreamGap>> {
+        self.stream_gap.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Ends a read, so that the next one heals the gap or stops the job.
+    fn note_gap(&self, gap: StreamGap) -> error::Result<()> {
+        *self.stream_gap() = Some(gap);
+        again("the slot cannot send the changes that follow")
     }
 
     /// True if the source keeps the rows of a table that is new to it.

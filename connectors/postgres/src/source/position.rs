@@ -116,7 +116,12 @@ impl Position {
     /// Nothing has been read, and the changes begin at this place.
     pub(super) fn new(lsn: Lsn, origin: Origin) -> Self {
         let (origin, kept) = (Arc::new(origin), Arc::default());
-        Self { lsn, open: (Lsn(0), 0), at: i64::MIN, key: None, origin, kept }
+        Self { lsn, open: (lsn, 0), at: i64::MIN, key: None, origin, kept }
+    }
+
+    /// Goes on at a place in the log, and says that nothing before it will be compared.
+    pub(super) const fn jump_to(&mut self, lsn: Lsn) {
+        (self.lsn, self.open) = (lsn, (lsn, 0));
     }
 
     /// Drops the changes of a table that commit before `until`. A kept table also leaves the rest

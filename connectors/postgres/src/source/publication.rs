@@ -287,6 +287,11 @@ pub(super) async fn membership(
     Ok(connection.row(&sql).await?.map(|[it]| it))
 }
 
+/// The id of the publication in a [`membership`].
+pub(super) fn publication_of(membership: &str) -> &str {
+    membership.split(' ').next().unwrap_or_default()
+}
+
 pub(super) fn changed_publication<T>(table: &str) -> Result<T> {
     stop(format_args!(
         "the table {table} was taken out of the publication and added again, or is published in \

@@ -83,14 +83,13 @@ pub(super) async fn find(connection: &mut Connection, name: &str) -> Result<Opti
     }))
 }
 
-/// Asked for changes that it has forgotten, the server would skip them without an error. Returns
-/// how many bytes of the log the slot keeps.
-pub(super) fn check(slot: Option<Slot>, lsn: Lsn, remedy: &str) -> Result<u64> {
+/// Asked for changes that it has forgotten, the server would skip them without an error.
+pub(super) fn check(slot: Option<Slot>, lsn: Lsn, remedy: &str) -> Result<Slot> {
     match slot {
         Some(Slot { invalidation: Some(reason), .. }) => stop(format_args!(
             "the server has dropped changes that the slot kept ({reason}); {remedy}"
         )),
-        Some(Slot { confirmed, kept_bytes, .. }) if confirmed <= lsn => Ok(kept_bytes),
+        Some(slot) if slot.confirmed <= lsn => Ok(slot),
         Some(Slot { confirmed, .. }) => stop(format_args!(
             "the job needs the changes since {lsn}, but the slot has forgotten all before \
              {confirmed}: this state is older than the slot, or another job uses the slot. Start \

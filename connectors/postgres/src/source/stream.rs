@@ -1,7 +1,7 @@
 //! Reads the changes that the slot has kept, and those that follow.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::decoder::{Changed, Decoder, Event};
+use super::history::{self, HistoryCheck, StreamGap};
 use super::kept::{Buffers, Keeper};
 use super::position::{Lsn, Position};
 use super::row::Row;
@@ -25,6 +26,7 @@ use crate::error::{Error, Result, again, stop};
 const STATUS_EVERY: Duration = Duration::from_secs(1);
 /// A server that does not answer for this long is dialled again.
 const SILENCE_MAX: Duration = Duration::from_secs(120);
+const UNDEFINED_OBJECT: &str = "42704";
 const IN_USE: &str = "the server frees the slot of a silent process after 20 s. If this lasts, \
     another job uses the slot";
 
@@ -80,6 +82,7 @@ pub(super) struct Stream {
     /// Confirms the changes, until it is dropped.
     _status: JoinSet<()>,
     decoder: Decoder,
+    history: HistoryCheck,
     /// What has arrived behind the last cut.
     unread: Vec<Bytes>,
     buffers: Buffers,
@@ -93,7 +96,7 @@ impl Stream {
         position: &Position,
         watch: AbortHandle,
     ) -> Result<Self> {
-        let lsn = position.lsn;
+        let lsn = history::start_of(position);
         let (changes, mut connection) = (server.changes, server.replication().await?);
         let sql = format!(
             "START_REPLICATION SLOT {} LOGICAL {lsn} \
@@ -104,16 +107,18 @@ impl Stream {
         );
         let begun = connection.begin_copy(&sql).await;
         // Only now can no other process move the slot.
-        server.check_slot(lsn).await?;
+        let history = HistoryCheck::new(position, server.check_slot(position.lsn).await?);
         begun.map_err(|error| if error.is(&["55006"]) { error.advise(IN_USE) } else { error })?;
         let Connection { incoming, outgoing } = connection;
         // The server must also hear from this process while the job takes no records.
         let mut status = JoinSet::new();
-        status.spawn(confirm(outgoing, Arc::clone(&changes.released), watch));
+        let may_confirm = Arc::clone(&history.has_passed);
+        status.spawn(confirm(outgoing, Arc::clone(&changes.released), may_confirm, watch));
         Ok(Self {
             incoming,
             _status: status,
             decoder: Decoder::new(position),
+            history,
             unread: Vec::new(),
             buffers: Buffers::default(),
             has_skipped_delete: vec![false; changes.tables.len()],
@@ -147,7 +152,12 @@ impl Stream {
         loop {
             let mut messages = std::mem::take(&mut self.unread);
             if messages.is_empty() {
-                messages = receive(&mut self.incoming).await?;
+                messages = match receive(&mut self.incoming).await {
+                    Err(error) if error.is(&[UNDEFINED_OBJECT]) => {
+                        return server.changes.note_gap(StreamGap::YoungerPublication);
+                    }
+                    received => received?,
+                };
             }
             if messages.is_empty() && silent_since.elapsed() > SILENCE_MAX {
                 return again("the server has been silent for 2 minutes");
@@ -158,9 +168,13 @@ impl Stream {
                 && let Some(message) = rest.next()
             {
                 self.decoder.decode(server, message, &mut events)?;
+                self.history.note(self.decoder.commit());
             }
             self.unread.extend(rest.cloned());
             self.decoder.finish(server, position, &mut events).await?;
+            if self.history.differs(self.decoder.reached, &events) {
+                return server.changes.note_gap(StreamGap::OtherHistory);
+            }
             if !position.kept.tables.is_empty() {
                 expect_keys(server.changes, &events, position, out);
             }
@@ -279,10 +293,12 @@ async fn receive(incoming: &mut Incoming) -> Result<Vec<Bytes>> {
 async fn confirm(
     mut outgoing: impl AsyncWrite + Unpin,
     released: Arc<AtomicU64>,
+    may_confirm: Arc<AtomicBool>,
     watch: AbortHandle,
 ) {
     while !watch.is_finished() {
-        let lsn = released.load(Ordering::Relaxed).to_be_bytes();
+        let lsn = may_confirm.load(Ordering::Relaxed).then(|| released.load(Ordering::Relaxed));
+        let lsn = lsn.unwrap_or(0).to_be_bytes();
         // Written, flushed and applied; no time; and the wish for an answer.
         let status = copy_data(&[&b"r"[..], &lsn, &lsn, &lsn, &[0; 8], &[1]].concat());
         if outgoing.write_all(&status).await.is_err() || outgoing.flush().await.is_err() {

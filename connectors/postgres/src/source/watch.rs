@@ -45,8 +45,8 @@ impl Watch {
             let slot = slot::find(&mut self.connection, &self.slot).await?;
             // It is loaded second, so it is at least what the server had heard.
             let released = Lsn(self.released.load(Ordering::Relaxed));
-            self.reporter
-                .gauge("wal_bytes", slot::check(slot, self.begun.max(released), BEGIN_AGAIN)?);
+            let slot = slot::check(slot, self.begun.max(released), BEGIN_AGAIN)?;
+            self.reporter.gauge("wal_bytes", slot.kept_bytes);
             let oids = self.tables.iter().map(|(_, published)| published.table.oid);
             let present = fingerprints(&mut self.connection, &self.publication, oids).await?;
             for ((name, published), is_altered) in self.tables.iter_mut().zip(&*self.is_altered) {

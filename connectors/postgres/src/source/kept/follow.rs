@@ -119,7 +119,7 @@ pub(crate) fn follow_tables<Out: Owned>(
     }
     for (wanted, published) in tables() {
         let kept = Arc::make_mut(&mut position.kept);
-        kept.counts_after.get_or_insert(position.open.0);
+        kept.counts_after.get_or_insert(if position.open.1 > 0 { position.open.0 } else { Lsn(0) });
         kept.label = label.map(Into::into).or(kept.label.take());
         let index = kept.index_of(&wanted.name).unwrap_or_else(|| {
             kept.ids += 1;

@@ -7,15 +7,22 @@ use crate::source::server::BEGIN_AGAIN;
 use crate::source::slot::{self, Slot};
 
 impl Kept {
-    fn remedy(&self) -> &'static str {
-        if self.tables.is_empty() { BEGIN_AGAIN } else { CONSENT }
+    /// A resync compares with the kept rows, so it cannot mend a copy that has other ones.
+    fn remedy(&self) -> String {
+        match self.tables.is_empty() {
+            true => BEGIN_AGAIN.to_owned(),
+            false => format!(
+                "{BEGIN_AGAIN}. Or, if its targets are as this state has left them: {CONSENT}"
+            ),
+        }
     }
 
     /// The cause of the resync from a server with another history.
     pub(in crate::source) fn gap_of_server(&self, label: Option<&str>) -> Result<&'static str> {
         let cause = "this is another server, or a standby or backup that lacks changes which the \
             job has read";
-        if self.is_new_label(label) {
+        // A read has taken the label before its stream shows the other history.
+        if self.is_new_label(label) || self.tables.iter().any(|table| table.has_consent) {
             return Ok(cause);
         }
         stop(format_args!("{cause}; {}", self.remedy()))
@@ -29,7 +36,7 @@ impl Kept {
         keeps_all_tables: bool,
         label: Option<&str>,
     ) -> Result<Option<String>> {
-        let Err(refusal) = slot::check(slot, lsn, self.remedy()) else { return Ok(None) };
+        let Err(refusal) = slot::check(slot, lsn, &self.remedy()) else { return Ok(None) };
         let has_consent = self.is_new_label(label);
         let can_heal = slot.is_none_or(|it| it.invalidation.is_some()) && keeps_all_tables;
         let why = slot.map_or("it is gone", |it| it.invalidation.unwrap_or("it is ahead"));

@@ -37,10 +37,9 @@ const SLOT_BYTES_MAX: usize = 63;
 const REPLICATION_SETTINGS: &str = "SET idle_in_transaction_session_timeout = 0; \
     SET row_security = off; SET lock_timeout = '60s'; SET wal_sender_timeout = '20s'";
 /// The remedy if changes are missing.
-pub(super) const BEGIN_AGAIN: &str = "to begin with a new snapshot, drop the slot with \
-    `pg_drop_replication_slot`, empty the copies, because a snapshot has no deletes, and start the \
-    job with new state (`--fresh`, or a new app). With `.keep_rows()` in that start, the source \
-    heals the copies of tables with a key from then on";
+pub(super) const BEGIN_AGAIN: &str = "to begin with a new snapshot, start the job with `--fresh` \
+    (on a cluster, as a new app). If it upserts into tables, add `--replace-rows`, which leaves \
+    exactly its rows there";
 const NEEDS_LOGICAL: &str = "ALTER SYSTEM SET wal_level = logical /* and restart the server. On \
     RDS, set rds.logical_replication to 1 in the parameter group instead */";
 const NEEDS_REPLICATION: &str = "run `ALTER ROLE .. REPLICATION` for the job's user, or on RDS \
@@ -300,10 +299,10 @@ impl<'a, Out: Owned> Server<'a, Out> {
         Ok(connection)
     }
 
-    /// Makes sure that the slot has all changes since this LSN.
-    pub(super) async fn check_slot(&mut self, lsn: Lsn) -> Result<()> {
+    /// Makes sure that the slot has all changes since this LSN. Returns where they begin.
+    pub(super) async fn check_slot(&mut self, lsn: Lsn) -> Result<Lsn> {
         let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
-        slot::check(slot, lsn, BEGIN_AGAIN).map(drop).map_err(|it| self.or_healed(it))
+        slot::check(slot, lsn, BEGIN_AGAIN).map(|it| it.confirmed).map_err(|it| self.or_healed(it))
     }
 
     /// With kept tables, the start of the next read decides whether the job has to stop.

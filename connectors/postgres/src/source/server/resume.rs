@@ -11,9 +11,10 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::{BEGIN_AGAIN, Server, replaced};
 use crate::connection::Connection;
 use crate::error::{Result, again, unexpected};
+use crate::source::history::StreamGap;
 use crate::source::kept::{self, SlotState};
 use crate::source::position::{Lsn, Origin, Position};
-use crate::source::publication::{Published, changed_publication};
+use crate::source::publication::{Published, changed_publication, publication_of};
 use crate::source::{Changes, slot};
 use crate::table::number;
 
@@ -39,45 +40,43 @@ impl<Out: Owned> Server<'_, Out> {
         let identity = replication.row("IDENTIFY_SYSTEM").await?;
         let [system, timeline, end, _] = identity.ok_or_else(unexpected)?;
         let (timeline, end) = (number(&timeline)?, number(&end)?);
+        let stream_gap = self.changes.stream_gap().take();
         let (mut position, gap) = match after {
             Some(position) => {
                 let is_same =
                     self.has_history(&mut replication, &system, timeline, end, &position).await?;
                 let label = self.changes.label.as_deref();
-                let gap = if is_same {
+                let gap = if is_same && stream_gap != Some(StreamGap::OtherHistory) {
                     let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
                     let keeps_all = self.tables.iter().all(|it| it.is_kept);
-                    position.kept.gap_of_slot(slot, position.lsn, keeps_all, label)?
+                    let cause = "the publication was made after changes that the job has not read";
+                    let gap = position.kept.gap_of_slot(slot, position.lsn, keeps_all, label)?;
+                    gap.or(stream_gap.map(|_| cause.to_owned()))
                 } else {
                     Some(position.kept.gap_of_server(label)?.to_owned())
                 };
                 (position, gap)
             }
-            None => (
-                Position::new(
-                    self.create_slot(&mut replication, is_primary).await?,
-                    Origin::default(),
-                ),
-                None,
-            ),
+            None => {
+                let lsn = end.max(self.create_slot(&mut replication, is_primary).await?);
+                (Position::new(lsn, Origin::default()), None)
+            }
         };
         let origin = Arc::make_mut(&mut position.origin);
         (origin.system, origin.timeline) = (system, timeline);
+        // Another publication would send other changes of the time before the position.
+        let known = origin.tables.first().map(|it| publication_of(&it.membership));
+        if known != Some(publication_of(&self.tables[0].membership))
+            && position.open.0 < position.lsn
+        {
+            position.jump_to(position.lsn);
+        }
         kept::follow_tables(self, &mut position, end);
         self.check_snapshots(&mut position)?;
         if let Some(cause) = gap {
             self.save_gap(&mut position, &cause, out).await;
-            let name = &self.changes.slot;
-            if slot::find(&mut self.connection, name)
-                .await?
-                .is_some_and(|it| it.invalidation.is_some())
-            {
-                replication
-                    .query(&format!("DROP_REPLICATION_SLOT {}", escape_identifier(name)))
-                    .await?;
-            }
             // The slot of a backup may begin with changes that the job has.
-            position.lsn = end.max(self.create_slot(&mut replication, is_primary).await?);
+            position.jump_to(end.max(self.create_slot(&mut replication, is_primary).await?));
             let kept = Arc::make_mut(&mut position.kept);
             kept.slot =
                 if kept.stale_tables() > 0 { SlotState::Replaced } else { SlotState::Intact };
@@ -86,9 +85,14 @@ impl<Out: Owned> Server<'_, Out> {
         Ok(position)
     }
 
-    /// Creates the slot unless it exists. Returns where its changes begin.
+    /// Creates the slot unless a valid one exists. Returns where its changes begin.
     async fn create_slot(&mut self, replication: &mut Connection, is_primary: bool) -> Result<Lsn> {
-        if slot::find(&mut self.connection, &self.changes.slot).await?.is_none() {
+        let mut found = slot::find(&mut self.connection, &self.changes.slot).await?;
+        if found.take_if(|it| it.invalidation.is_some()).is_some() {
+            let name = escape_identifier(&self.changes.slot);
+            replication.query(&format!("DROP_REPLICATION_SLOT {name}")).await?;
+        }
+        if found.is_none() {
             // A standby refuses the option.
             let can_fail_over = self.version >= VERSION_WITH_FAILOVER && is_primary;
             let failover = if can_fail_over { ", FAILOVER" } else { "" };
