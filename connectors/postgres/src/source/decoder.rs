@@ -20,6 +20,10 @@ use crate::Change;
 use crate::copy::Values;
 use crate::error::{Result, stop, unexpected};
 
+/// Why the job stops at the `TRUNCATE` of a table whose rows are not all kept.
+pub(super) const TRUNCATED: &str = "was truncated, and no change says which rows it had; to go on \
+    with them, give the source `.ignore_truncate()`";
+
 /// The columns that the rows of a table have at present.
 pub(super) struct Relation {
     /// The index of the table in the job, and in the position.
@@ -106,6 +110,8 @@ pub(super) struct Changed<'a> {
     pub(super) at: i64,
     pub(super) change: Change<Values<'a>>,
     pub(super) moved: Option<Box<Moved<'a>>>,
+    /// The server has not sent all of the old row.
+    pub(super) is_partial: bool,
     pub(super) message: &'a [u8],
 }
 
@@ -225,7 +231,8 @@ impl Decoder {
                     || is_partial || old.as_ref().is_some_and(|it| self.is_partial(oid, it));
                 if let Some(relation) = relation.take_if(|it| it.layout.is_none() && lacks_old()) {
                     let what = "or one of its partitions lacks `REPLICA IDENTITY FULL`, so a \
-                        change has come without its old row";
+                        change has come without its old row; if it has a key, `.keep_rows()` \
+                        needs no more than that";
                     events.extend(self.refusal(&relation, what));
                 }
                 if !is_partial || self.counts_after.is_some() && self.commit() > self.counts_after {
@@ -253,9 +260,7 @@ impl Decoder {
             return;
         }
         if relation.layout.is_none() {
-            let what = "was truncated, and no change says which rows it had; to go on with them, \
-                give the source `.ignore_truncate()`";
-            return events.extend(self.refusal(relation, what));
+            return events.extend(self.refusal(relation, TRUNCATED));
         }
         if snapshot.cuts.iter().any(|cut| open.0 < *cut) {
             events.push(Event::Unseen(
@@ -394,7 +399,15 @@ impl Decoder {
                     self.compare(changes, &relation, events);
                 }
                 let relation = Arc::clone(&relation);
-                events.push(Event::Changed(Changed { relation, open, at, change, moved, message }));
+                events.push(Event::Changed(Changed {
+                    relation,
+                    open,
+                    at,
+                    change,
+                    moved,
+                    is_partial,
+                    message,
+                }));
             }
         }
         Ok(())

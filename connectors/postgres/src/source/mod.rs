@@ -68,6 +68,8 @@ struct Wanted<Out> {
     warned: Mutex<Vec<String>>,
     /// Says that kept rows do not fit the type.
     misfit_warning: Once,
+    /// Says that old rows were neither sent nor kept.
+    old_row_warning: Once,
 }
 
 impl<Out> Wanted<Out> {
@@ -250,12 +252,13 @@ impl<Out: Owned> Changes<Out> {
                 < Shape::of::<T>().fields().len(),
             warned: Mutex::default(),
             misfit_warning: Once::new(),
+            old_row_warning: Once::new(),
         });
         self
     }
 
     /// Also keeps the rows of plain tables with `REPLICA IDENTITY FULL`, so that their copies heal.
-    /// It counts for the tables whose snapshot has not begun.
+    /// A job that gets this call later reads its tables once more, which causes no changes.
     #[must_use]
     pub const fn keep_rows(mut self) -> Self {
         self.keeps_rows = true;
@@ -280,13 +283,15 @@ impl<Out: Owned> Changes<Out> {
         again("the slot cannot send the changes that follow")
     }
 
-    /// True if the source keeps the rows of a table that is new to it.
-    fn keeps(&self, published: &Published, publication: &Publication) -> bool {
+    /// True if the source begins to keep the rows of a table. Unless that `is_new`, they have passed
+    /// through so far, and the job may not have the memory for more than it must keep.
+    fn keeps(&self, published: &Published, publication: &Publication, is_new: bool) -> bool {
         let Published { table, catalog, .. } = published;
         let is_full = catalog.members.get(&table.oid).is_some_and(|it| it.has_full_identity);
         // A resync would delete the rows that such a job wants to outlive their source.
         let is_archive = self.ignores_truncate || !publication.sends_all_rows();
-        table.key_len > 0 && !is_archive && (self.keeps_rows || table.is_partitioned || !is_full)
+        let has_key = table.key_len > 0 && !catalog.has_deferrable_key;
+        has_key && !is_archive && (self.keeps_rows || is_new && table.is_partitioned || !is_full)
     }
 
     /// The job gets no deletes for `TRUNCATE`, and does not stop there. The source then keeps no

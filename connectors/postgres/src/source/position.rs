@@ -68,11 +68,14 @@ pub(super) struct Origin {
 /// The version of each part that earlier positions lack.
 const APPENDED_VERSION: u8 = 1;
 
-fn append<S: Serializer>(part: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn append<S: Serializer>(
+    part: &impl Serialize,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     (APPENDED_VERSION, part).serialize(serializer)
 }
 
-fn appended<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+pub(super) fn appended<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     from: D,
 ) -> Result<T, D::Error> {
     from.deserialize_tuple(2, Appended(T::default()))

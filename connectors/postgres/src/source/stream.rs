@@ -11,12 +11,12 @@ use postgres_protocol::escape::escape_identifier;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::decoder::{Changed, Decoder, Event};
+use super::decoder::{Changed, Decoder, Event, TRUNCATED};
 use super::history::{self, HistoryCheck, StreamGap};
 use super::kept::{Buffers, Keeper};
 use super::position::{Lsn, Position};
 use super::row::Row;
-use super::server::Server;
+use super::server::{BEGIN_AGAIN, Server};
 use super::{Changes, Wanted};
 use crate::Change;
 use crate::connection::{Connection, Incoming, copy_data};
@@ -214,10 +214,13 @@ impl Stream {
                 out.advance(position.clone()).await;
             }
             Event::Changed(changed) => {
-                let Changed { relation, open, at, change, moved, message } = &changed;
+                let Changed { relation, open, at, change, moved, is_partial, message } = &changed;
                 let wanted = &changes.tables[relation.table];
                 if let Some(layout) = relation.layout(changes, position) {
                     let mut keeper = Keeper { wanted, layout, position, out, buffers, at: *at };
+                    if keeper.is_adopting() {
+                        keeper.adopt(change, *is_partial).await?;
+                    }
                     keeper.apply(change, moved.as_deref(), *open, message).await?;
                 } else if !changed.push(wanted, position, out).await
                     && !std::mem::replace(&mut self.has_skipped_delete[relation.table], true)
@@ -232,6 +235,12 @@ impl Stream {
             }
             Event::Truncated { table, at } => {
                 let wanted = &changes.tables[table];
+                if !position.kept.can_heal(&wanted.name) {
+                    return stop(format_args!(
+                        "the table `{}` {TRUNCATED}; {BEGIN_AGAIN}",
+                        wanted.name
+                    ));
+                }
                 let layout = &server.tables[table].layout(wanted, position);
                 let count =
                     Keeper { wanted, layout, position, out, buffers, at }.truncate().await?;

@@ -115,12 +115,15 @@ pub(crate) fn follow_tables<Out: Owned>(
     let is_unread = |table: &mut KeptTable| tables().all(|it| it.0.name != table.name);
     for table in Arc::make_mut(&mut kept.tables).extract_if(.., is_unread) {
         kept.resync.take_if(|it| it.table == table.id);
+        kept.adopting.retain(|id| *id != table.id);
         kept.has_orphans = true;
     }
     for (wanted, published) in tables() {
         let kept = Arc::make_mut(&mut position.kept);
         kept.counts_after.get_or_insert(if position.open.1 > 0 { position.open.0 } else { Lsn(0) });
         kept.label = label.map(Into::into).or(kept.label.take());
+        let has_passed_through = kept.index_of(&wanted.name).is_none()
+            && position.origin.tables.iter().any(|it| it.name == wanted.name);
         let index = kept.index_of(&wanted.name).unwrap_or_else(|| {
             kept.ids += 1;
             let table =
@@ -128,7 +131,12 @@ pub(crate) fn follow_tables<Out: Owned>(
             Arc::make_mut(&mut kept.tables).push(table);
             kept.tables.len() - 1
         });
-        if let Some(what) = follow_table(position, index, published, end, has_consent) {
+        kept.adopting.extend(has_passed_through.then_some(kept.ids));
+        let stale = match kept.is_adopting(index) {
+            true => has_passed_through.then_some("has its rows kept from now on"),
+            false => follow_table(position, index, published, end, has_consent),
+        };
+        if let Some(what) = stale {
             let cause = format_args!("the table `{}` {what}", wanted.name);
             position.kept.set_stale(&wanted.name, cause, &server.reporter);
         }

@@ -15,6 +15,7 @@ use crate::copy::{Value, Values};
 use crate::error::Result;
 use crate::source::Wanted;
 use crate::source::position::{Key, Lsn, Position};
+use crate::source::server::BEGIN_AGAIN;
 
 /// What is used again from row to row.
 #[derive(Default)]
@@ -58,6 +59,47 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
     pub(crate) async fn insert(&mut self, sent: &[Value<'_>], line: &[u8]) {
         self.layout.write_key(sent, &mut self.buffers.key);
         self.put(None, &self.layout.merge(sent, &[]), true, line, Cause::Other).await;
+    }
+
+    #[inline]
+    pub(crate) fn is_adopting(&self) -> bool {
+        self.position.kept.is_adopting(self.layout.table)
+    }
+
+    /// Keeps the old row of a change before that is applied, unless the resync has reached it. With
+    /// `is_partial`, the server has sent only its key.
+    pub(crate) async fn adopt(
+        &mut self,
+        change: &Change<Values<'_>>,
+        is_partial: bool,
+    ) -> Result<()> {
+        let sent = change.before().filter(|_| !is_partial).unwrap_or(change.row());
+        if matches!(change, Change::Insert(_)) || self.find(sent, &mut Vec::new()).await?.is_some()
+        {
+            return Ok(());
+        }
+        let old = self.layout.merge(sent, &[]);
+        self.write(
+            !is_partial,
+            if is_partial { Status::Shown } else { self.status_of(&old) },
+            &old,
+        );
+        if is_partial {
+            self.wanted.old_row_warning.call_once(|| {
+                self.out.reporter().warn(format_args!(
+                    "rows of `{}` have changed without `REPLICA IDENTITY FULL` before the source \
+                     had kept them, so of their old rows only the key is right. That is enough for \
+                     a copy by that key. If the job needs other old values, {BEGIN_AGAIN}",
+                    self.wanted.name
+                ));
+            });
+        }
+        self.out.advance(self.position.clone()).await;
+        Ok(())
+    }
+
+    fn status_of(&self, values: &[Value<'_>]) -> Status {
+        if self.fits(values) { Status::Shown } else { Status::Hidden }
     }
 
     /// Takes a change of the stream. Of its old row, only the key counts.
@@ -148,7 +190,11 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
     pub(super) async fn mark(&mut self, sent: &[Value<'_>], key: Key) -> Result<()> {
         let mut bytes = take(&mut self.buffers.read);
         let (old, new) = (self.find_present(sent, &mut bytes).await?, self.layout.merge(sent, &[]));
-        let differs = self.differs(old.as_ref(), &new);
+        let is_adopted = old.is_none() && self.is_adopting();
+        if is_adopted {
+            self.write(true, self.status_of(&new), &new);
+        }
+        let differs = !is_adopted && self.differs(old.as_ref(), &new);
         let is_spoiled = differs && self.is_spoiled(old.as_ref(), &new);
         let resync = self.position.kept.resync_mut();
         resync.rows += 1;

@@ -22,7 +22,7 @@ use gear_connectors::kit::Reporter;
 use serde::{Deserialize, Serialize};
 
 use super::columns::Sent;
-use super::position::{Key, Lsn};
+use super::position::{Key, Lsn, append, appended};
 
 pub(super) use follow::{check_key, follow_tables, remove_obsolete_rows};
 pub(super) use keeper::{Buffers, Keeper, Moved};
@@ -48,6 +48,11 @@ pub(super) struct Kept {
     pub(super) slot: SlotState,
     /// One table is read again at a time.
     resync: Option<Resync>,
+    /// The ids of tables whose rows have passed through so far. The job has rows of them that are
+    /// not kept, until the marking of a resync has *adopted* these without a change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(serialize_with = "append", deserialize_with = "appended")]
+    adopting: Vec<u32>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +131,16 @@ impl Kept {
 
     pub(super) fn index_of(&self, name: &str) -> Option<usize> {
         self.tables.iter().position(|table| table.name == name)
+    }
+
+    /// True if all rows that the job has got of a table are kept.
+    pub(super) fn can_heal(&self, name: &str) -> bool {
+        self.index_of(name).is_some_and(|index| !self.is_adopting(index))
+    }
+
+    #[inline]
+    fn is_adopting(&self, index: usize) -> bool {
+        self.adopting.contains(&self.tables[index].id)
     }
 
     fn table_mut(self: &mut Arc<Self>, index: usize) -> &mut KeptTable {

@@ -228,7 +228,8 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
 
     /// Sweeps a page, or ends a phase that has read all rows.
     pub(super) async fn continue_resync(&mut self, has_begun_here: bool) -> Result<()> {
-        let Resync { phase, rows, differing, spoiled, .. } = *self.position.kept.resync_mut();
+        let Resync { table, phase, rows, differing, spoiled, .. } =
+            *self.position.kept.resync_mut();
         let (index, name) = (self.layout.table, &self.wanted.name);
         let next = match phase {
             Phase::Mark if 2 * spoiled > rows && !self.position.kept.tables[index].has_consent => {
@@ -244,7 +245,10 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
                 Arc::make_mut(&mut self.position.kept).resync = None;
                 return Ok(());
             }
-            Phase::Mark => Some(Phase::Sweep(0)),
+            Phase::Mark => {
+                Arc::make_mut(&mut self.position.kept).adopting.retain(|id| *id != table);
+                Some(Phase::Sweep(0))
+            }
             Phase::Sweep(page) => self
                 .sweep(page)
                 .await?

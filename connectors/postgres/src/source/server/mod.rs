@@ -60,6 +60,7 @@ pub(super) struct Server<'a, Out> {
     /// If the server is a standby: a connection that tells its timeline, and the one that it had.
     standby: Option<(Connection, u32)>,
     version: u32,
+    can_keep: bool,
     pub(super) reporter: Reporter,
     watch: JoinSet<Result<Infallible>>,
 }
@@ -76,8 +77,8 @@ impl<'a, Out: Owned> Server<'a, Out> {
         let (began, heals) = (Instant::now(), after.is_some_and(|it| !it.kept.tables.is_empty()));
         loop {
             let open = async {
-                let mut server = Self::connect(changes, reporter.clone()).await?;
-                server.check_ready(after, can_keep).await.map(|()| server)
+                let mut server = Self::connect(changes, reporter.clone(), can_keep).await?;
+                server.check_ready(after).await.map(|()| server)
             };
             match open.await {
                 Err(Error::Other(it))
@@ -90,7 +91,11 @@ impl<'a, Out: Owned> Server<'a, Out> {
         }
     }
 
-    async fn connect(changes: &'a Changes<Out>, reporter: Reporter) -> Result<Self> {
+    async fn connect(
+        changes: &'a Changes<Out>,
+        reporter: Reporter,
+        can_keep: bool,
+    ) -> Result<Self> {
         let is_valid = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_';
         if !(1..=SLOT_BYTES_MAX).contains(&changes.slot.len())
             || !changes.slot.bytes().all(is_valid)
@@ -123,6 +128,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
             connection,
             standby,
             version,
+            can_keep,
             reporter,
             watch,
         })
@@ -130,7 +136,7 @@ impl<'a, Out: Owned> Server<'a, Out> {
 
     /// Stops with all statements that are missing, so that one start finds them. A table that
     /// would give wrong rows is refused, unless the job has read it before: then it only warns.
-    async fn check_ready(&mut self, after: Option<&Position>, can_keep: bool) -> Result<()> {
+    async fn check_ready(&mut self, after: Option<&Position>) -> Result<()> {
         let sql = "SELECT 1 WHERE current_setting('wal_level') <> 'logical'";
         let mut missing = Vec::new();
         missing.extend(self.connection.query(sql).await?.first().map(|_| NEEDS_LOGICAL.to_owned()));
@@ -145,18 +151,12 @@ impl<'a, Out: Owned> Server<'a, Out> {
                 return stop(defect);
             }
             let (connection, publication) = (&mut self.connection, &self.publication);
-            published.is_kept = match after.filter(|_| !is_new) {
-                Some(position) => {
-                    kept::check_key(
-                        position,
-                        &wanted.name,
-                        published,
-                        self.changes.label.as_deref(),
-                    )?;
-                    position.kept.index_of(&wanted.name).is_some()
-                }
-                None => can_keep && self.changes.keeps(published, publication),
-            };
+            let position = after.filter(|_| !is_new);
+            if let Some(position) = position {
+                kept::check_key(position, &wanted.name, published, self.changes.label.as_deref())?;
+            }
+            published.is_kept = position.is_some_and(|it| it.kept.index_of(&wanted.name).is_some())
+                || self.can_keep && self.changes.keeps(published, publication, is_new);
             let mut adviser = Adviser { connection, publication, version: self.version };
             missing.extend(adviser.statements(published).await?);
             published.keep_sent(wanted)?;
@@ -225,7 +225,11 @@ impl<'a, Out: Owned> Server<'a, Out> {
         let earlier = std::mem::replace(&mut self.tables[index].catalog, now);
         let (published, wanted) = (&self.tables[index], &self.changes.tables[index]);
         let (catalog, name) = (&published.catalog, &wanted.name);
-        if published.is_kept && !catalog.is_like(&earlier) {
+        let needs_new_read = match published.is_kept {
+            true => !catalog.is_like(&earlier),
+            false => self.can_keep && self.changes.keeps(published, &self.publication, false),
+        };
+        if needs_new_read {
             // The next read begins with the table as it is then.
             return again(format_args!("the table `{name}` was altered"));
         }
@@ -249,8 +253,8 @@ impl<'a, Out: Owned> Server<'a, Out> {
         lasting.extend(published.gaps(wanted, publication));
         lasting.extend(adviser.identity_warning(published).await?);
         lasting.extend((self.changes.keeps_rows && !published.is_kept).then(|| format!(
-            "the rows of `{name}` are not kept. That needs a key, a publication of all changes, no \
-             `.ignore_truncate()`, and `.keep_rows()` from the table's first snapshot on"
+            "the rows of `{name}` are not kept. That needs a key, a publication of all changes, and \
+             no `.ignore_truncate()`"
         )));
         wanted.warn_once(lasting, &self.reporter);
         if old == Some(&new) {
@@ -264,8 +268,8 @@ impl<'a, Out: Owned> Server<'a, Out> {
         Ok(true)
     }
 
-    /// Rows of a table may have changed unseen. A kept table becomes stale. For another one, the
-    /// job stops or warns.
+    /// Rows of a table may have changed unseen. A kept table becomes stale. Unless that heals it,
+    /// the job stops or warns.
     pub(super) fn report(
         &self,
         index: usize,
@@ -273,12 +277,10 @@ impl<'a, Out: Owned> Server<'a, Out> {
         kept: &mut Arc<Kept>,
     ) -> Result<()> {
         let name = &self.changes.tables[index].name;
+        let (Difference::Breaking(what) | Difference::Doubtful(what, _)) = difference;
+        kept.set_stale(name, format_args!("the table `{name}` {what}"), &self.reporter);
         match difference {
-            Difference::Breaking(what) | Difference::Doubtful(what, _)
-                if self.tables[index].is_kept =>
-            {
-                kept.set_stale(name, format_args!("the table `{name}` {what}"), &self.reporter);
-            }
+            _ if kept.can_heal(name) => {}
             Difference::Breaking(what) if !self.changes.ignores_schema_changes => {
                 return stop(changed_schema(name, what));
             }

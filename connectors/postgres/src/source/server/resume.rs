@@ -48,7 +48,7 @@ impl<Out: Owned> Server<'_, Out> {
                 let label = self.changes.label.as_deref();
                 let gap = if is_same && stream_gap != Some(StreamGap::OtherHistory) {
                     let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
-                    let keeps_all = self.tables.iter().all(|it| it.is_kept);
+                    let keeps_all = self.heals_all_tables(&position);
                     let cause = "the publication was made after changes that the job has not read";
                     let gap = position.kept.gap_of_slot(slot, position.lsn, keeps_all, label)?;
                     gap.or(stream_gap.map(|_| cause.to_owned()))
@@ -83,6 +83,13 @@ impl<Out: Owned> Server<'_, Out> {
         }
         self.standby = (!is_primary).then_some((replication, timeline));
         Ok(position)
+    }
+
+    fn heals_all_tables(&self, position: &Position) -> bool {
+        self.changes.tables.iter().zip(&self.tables).all(|(wanted, published)| {
+            let is_new = position.origin.tables.iter().all(|it| it.name != wanted.name);
+            published.is_kept && is_new || position.kept.can_heal(&wanted.name)
+        })
     }
 
     /// Creates the slot unless a valid one exists. Returns where its changes begin.
@@ -137,7 +144,7 @@ impl<Out: Owned> Server<'_, Out> {
         for (index, table) in Arc::clone(&position.origin).tables.iter().enumerate() {
             position.skip_changes(index, Lsn(0));
             position.kept.set_stale(&table.name, cause, &self.reporter);
-            if position.kept.index_of(&table.name).is_none() {
+            if !position.kept.can_heal(&table.name) {
                 self.reporter.warn(format_args!(
                     "{cause}; the rows of `{}` are not kept, so the job may miss changes",
                     table.name
