@@ -17,6 +17,8 @@ pub(super) struct Catalog {
     /// The table that has the name which the job uses, if any has.
     pub(super) named: Option<u32>,
     pub(super) has_deferrable_key: bool,
+    /// The numbers of the columns of each unique index, with true if it is deferrable.
+    pub(super) uniques: Vec<(Vec<i16>, bool)>,
     /// The names of the generated columns, each with true if it is stored.
     pub(super) generated: Vec<(String, bool)>,
     /// The table and all below it by their ids: partitions, or the children of `INHERITS`.
@@ -58,6 +60,7 @@ impl Catalog {
         };
         catalog.read_columns(connection).await?;
         catalog.read_members(connection).await?;
+        catalog.read_uniques(connection).await?;
         connection.query("COMMIT").await?;
         Ok(catalog)
     }
@@ -97,6 +100,25 @@ impl Catalog {
                 labels: labels.split_whitespace().map(number).collect::<Result<_>>()?,
             });
         }
+        Ok(())
+    }
+
+    /// If `lower(email)` is unique, so is `email`.
+    async fn read_uniques(&mut self, connection: &mut Connection) -> Result<()> {
+        let sql = format!(
+            "SELECT array_to_string((indkey::int2[])[0:indnkeyatts - 1] || ARRAY( \
+                 SELECT refobjsubid::int2 FROM pg_depend WHERE indexprs IS NOT NULL \
+                 AND classid = 'pg_class'::regclass AND objid = indexrelid ORDER BY 1), ' '), \
+               indimmediate FROM pg_index \
+             WHERE indrelid = {} AND indisunique AND indpred IS NULL ORDER BY 1, 2",
+            self.whole.oid
+        );
+        for row in connection.query(&sql).await? {
+            let [numbers, is_immediate] = columns(row)?;
+            let numbers = numbers.split(' ').filter(|it| *it != "0").map(number);
+            self.uniques.push((numbers.collect::<Result<_>>()?, is_immediate != "t"));
+        }
+        self.uniques.dedup();
         Ok(())
     }
 
@@ -153,11 +175,12 @@ impl Catalog {
         self.whole.columns.iter().find(|it| it.sent.name == name).map_or(0, |it| it.number)
     }
 
-    /// True if it has the name, the columns and the key of another one, and still sends that key.
+    /// True if it has the name, the columns and the keys of another one, and still sends its key.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let form = |it: &Attribute| (it.sent.clone(), it.number, it.is_key);
         let sends_key = |it: &Self| it.members.values().all(|member| member.sends_key);
-        (self.named, sends_key(self)) == (other.named, sends_key(other))
+        (self.named, sends_key(self), &self.uniques)
+            == (other.named, sends_key(other), &other.uniques)
             && self.whole.columns.iter().map(form).eq(other.whole.columns.iter().map(form))
     }
 

@@ -10,7 +10,7 @@ use super::Changes;
 use super::catalog::lost_partition;
 use super::columns::Sent;
 use super::definition::{Difference, new_column};
-use super::kept::{Layout, Moved};
+use super::kept::{Layout, Moved, UniqueColumns};
 use super::keyless::LastRow;
 use super::pgoutput::{self, Message};
 use super::position::{Lsn, Origin, Position, Snapshot};
@@ -34,6 +34,7 @@ pub(super) struct Relation {
     /// table did not send it.
     key: Vec<usize>,
     is_keyless: bool,
+    uniques: Vec<UniqueColumns<String>>,
     /// There is one for a kept table, from its first change on.
     layout: Option<OnceLock<Layout>>,
     /// True once its columns were compared with those in the position.
@@ -66,6 +67,7 @@ impl Relation {
                 &changes.tables[self.table],
                 &self.sent(),
                 self.key.clone(),
+                &self.uniques,
             )
         }))
     }
@@ -316,6 +318,7 @@ impl Decoder {
             columns,
             key,
             is_keyless,
+            uniques: server.tables[table].uniques(),
             layout: is_kept.then(OnceLock::new),
             is_compared: AtomicBool::new(false),
         })

@@ -7,12 +7,12 @@ use super::Wanted;
 use super::catalog::Catalog;
 use super::columns::Sent;
 use super::definition::{Definition, Difference};
-use super::kept::Layout;
+use super::kept::{Layout, UniqueColumns};
 use super::position::Position;
 use super::server::BEGIN_AGAIN;
 use crate::connection::{Connection, columns};
 use crate::error::{Result, again, stop};
-use crate::table::Table;
+use crate::table::{Column, Table};
 
 /// The settings of a publication. One that does not exist yet has the defaults.
 #[derive(Clone, Debug)]
@@ -171,7 +171,26 @@ impl Published {
             wanted,
             &self.copied(wanted),
             (0..self.table.key_len).collect(),
+            &self.uniques(),
         )
+    }
+
+    /// The unique indexes by which a copy can identify rows in another way than the source does.
+    pub(super) fn uniques(&self) -> Vec<UniqueColumns<String>> {
+        let number = |column: &Column| self.catalog.number_of(&column.name);
+        let named = |(numbers, is_deferrable): &(Vec<i16>, bool)| {
+            let find = |own: &i16| self.table.columns.iter().find(|it| number(it) == *own);
+            let columns =
+                numbers.iter().map(|own| find(own).map(|it| (it.name.clone(), it.has_spellings)));
+            let has_key = self
+                .table
+                .key()
+                .iter()
+                .all(|it| numbers.contains(&number(it)) && !it.has_spellings);
+            let columns = columns.collect::<Option<_>>().filter(|_| !has_key)?;
+            Some(UniqueColumns { columns, is_deferrable: *is_deferrable })
+        };
+        self.catalog.uniques.iter().filter_map(named).collect()
     }
 
     /// The end of a query for its rows.
@@ -244,7 +263,14 @@ impl Published {
                 publication.name
             )
         });
-        kinds.chain(empty).collect()
+        let can_exchange = !self.is_kept && self.uniques().iter().any(|it| it.is_deferrable);
+        let exchange = can_exchange.then(|| {
+            format!(
+                "{table} has a `DEFERRABLE` unique constraint. A copy with that as its key loses a \
+                 row when two rows exchange their values, unless the source has `.keep_rows()`"
+            )
+        });
+        kinds.chain(empty).chain(exchange).collect()
     }
 }
 

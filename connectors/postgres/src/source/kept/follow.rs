@@ -5,6 +5,7 @@ use std::sync::Arc;
 use gear_connectors::kit::{Output, Reporter};
 use gear_core::api::Owned;
 
+use super::unique::INDEX_PREFIX;
 use super::{Buffers, CONSENT, Keeper, Kept, KeptColumn, KeptTable};
 use crate::error::{Result, stop};
 use crate::source::catalog::Catalog;
@@ -181,6 +182,7 @@ fn follow_table(
 }
 
 /// Removes the rows of tables that the job does not read, and deletes those with an earlier key.
+/// Repeats those that the last read has not got to.
 pub(crate) async fn remove_obsolete_rows<Out: Owned>(
     server: &mut Server<'_, Out>,
     position: &mut Position,
@@ -191,7 +193,8 @@ pub(crate) async fn remove_obsolete_rows<Out: Owned>(
     while let Some(first) = next {
         let page = out.state_page(first).await;
         for (key, _) in &page.entries {
-            if !prefixes.iter().any(|prefix| key.starts_with(prefix)) {
+            let of_table = key.strip_prefix(&[INDEX_PREFIX]).unwrap_or(key);
+            if !prefixes.iter().any(|prefix| of_table.starts_with(prefix)) {
                 out.set_state(key, None);
                 out.advance(position.clone()).await;
             }
@@ -199,15 +202,16 @@ pub(crate) async fn remove_obsolete_rows<Out: Owned>(
         next = page.next;
     }
     Arc::make_mut(&mut position.kept).has_orphans = false;
-    for (place, wanted) in server.changes.tables.iter().enumerate() {
-        let index = position.kept.index_of(&wanted.name);
-        let Some(index) = index.filter(|it| position.kept.tables[*it].has_old_keys) else {
-            continue;
-        };
-        let layout = &server.tables[place].layout(wanted, position);
-        let (at, buffers) = (server.now().await?, &mut Buffers::default());
-        Keeper { wanted, layout, position, out, buffers, at }.truncate().await?;
-        position.kept.table_mut(index).has_old_keys = false;
+    let (at, buffers) = (server.now().await?, &mut Buffers::default());
+    for (wanted, published) in server.changes.tables.iter().zip(&server.tables) {
+        let Some(index) = position.kept.index_of(&wanted.name) else { continue };
+        let layout = &published.layout(wanted, position);
+        // A repeated row has the time of its change, which may be long ago.
+        Keeper { at: position.at, wanted, layout, position, out, buffers }.repeat_rows().await;
+        if position.kept.tables[index].has_old_keys {
+            Keeper { wanted, layout, position, out, buffers, at }.truncate().await?;
+            position.kept.table_mut(index).has_old_keys = false;
+        }
     }
     Ok(())
 }

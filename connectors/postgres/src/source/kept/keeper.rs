@@ -1,6 +1,6 @@
 //! Turns what the server sends into changes of kept rows, and into records with whole rows.
 //!
-//! Each step writes one key, and pushes one position. An epoch can end after any of them. A step
+//! Each step writes one row, and pushes one position. An epoch can end after any of them. A step
 //! that leaves the position as it was has nothing to do when it is repeated.
 
 use std::mem::take;
@@ -20,7 +20,7 @@ use crate::source::server::BEGIN_AGAIN;
 /// What is used again from row to row.
 #[derive(Default)]
 pub(crate) struct Buffers {
-    key: Vec<u8>,
+    pub(super) key: Vec<u8>,
     read: Vec<u8>,
     written: Vec<u8>,
 }
@@ -163,7 +163,7 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
     fn compare_later(&mut self) {
         match self.phase() {
             Some(Phase::Mark | Phase::Sweep(_)) => self.position.kept.resync_mut().differing += 1,
-            Some(Phase::Compare) | None => self.set_stale(),
+            Some(Phase::Compare | Phase::Forget(_)) | None => self.set_stale(),
         }
     }
 
@@ -323,9 +323,14 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
             old.map_or(Change::Insert(new), |it| Change::Update { old: Some(&it.values), new });
         match self.record(change, &cause) {
             Ok(record) => {
+                let old = old.map(|it| &*it.values);
+                let repeats = self.has_index() && Box::pin(self.index_change(old, Some(new))).await;
                 self.pass(cause);
                 self.write(is_verified, Status::Shown, new);
                 self.out.push(self.position.clone(), record).await;
+                if repeats {
+                    Box::pin(self.repeat_rows()).await;
+                }
             }
             Err(_) if self.layout.lacks_field(new, self.wanted) => return false,
             Err(reason) => {
@@ -349,6 +354,9 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
     async fn remove(&mut self, old: &KeptRow<'_>, stays: Option<Status>, cause: Cause) {
         let record =
             (old.status == Status::Shown).then(|| self.record(Change::Delete(&old.values), &cause));
+        let repeats = record.is_some()
+            && self.has_index()
+            && Box::pin(self.index_change(Some(&old.values), None)).await;
         self.pass(cause);
         match stays {
             Some(status) => self.write(self.is_verified(old), status, &old.values),
@@ -362,6 +370,9 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
                 self.out.malformed(position, key, &format!("the delete of {reason}")).await;
             }
             None => self.out.advance(position).await,
+        }
+        if repeats {
+            Box::pin(self.repeat_rows()).await;
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Kept, KeptColumn, KeptTable};
+use super::{Kept, KeptColumn, KeptTable, UniqueColumns};
 use crate::copy::{Value, Values};
 use crate::error::{Result, stop};
 use crate::source::Wanted;
@@ -65,6 +65,8 @@ pub(crate) struct Layout {
     /// One of each for each kept column.
     columns: Vec<Mapped>,
     inputs: Vec<Input>,
+    /// The unique indexes all of whose columns the job reads.
+    pub(super) uniques: Vec<UniqueColumns<usize>>,
 }
 
 impl KeptTable {
@@ -87,6 +89,7 @@ impl Layout {
         wanted: &Wanted<Out>,
         sent: &[Sent],
         key: Vec<usize>,
+        uniques: &[UniqueColumns<String>],
     ) -> Self {
         let index = kept.index_of(&wanted.name).expect("the table is kept");
         let table = kept.table_mut(index);
@@ -108,7 +111,13 @@ impl Layout {
         }
         let map = |it: &KeptColumn| Mapped::all(std::slice::from_ref(&it.sent), wanted.shape);
         let columns = table.columns.iter().flat_map(map).collect();
-        Self { table: index, prefix: table.prefix(), key, columns, inputs }
+        let placed = |UniqueColumns { columns, is_deferrable }: &UniqueColumns<String>| {
+            let place = |(name, flag): &(String, _)| Some((table.column_for(name, wanted)?, *flag));
+            let columns = columns.iter().map(place).collect::<Option<_>>()?;
+            Some(UniqueColumns { columns, is_deferrable: *is_deferrable })
+        };
+        let uniques = uniques.iter().filter_map(placed).collect();
+        Self { table: index, prefix: table.prefix(), key, columns, inputs, uniques }
     }
 
     /// Replaces `key` by the key in the state for a row that was sent. No text has a zero byte.

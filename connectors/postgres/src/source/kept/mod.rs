@@ -13,6 +13,7 @@ mod layout;
 mod resync;
 #[cfg(test)]
 mod tests;
+mod unique;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -28,6 +29,7 @@ pub(super) use follow::{check_key, follow_tables, remove_obsolete_rows};
 pub(super) use keeper::{Buffers, Keeper, Moved};
 pub(super) use layout::Layout;
 pub(super) use resync::Turns;
+pub(super) use unique::UniqueColumns;
 
 /// The remedy where the source does not heal a copy unasked.
 pub(super) const CONSENT: &str = "to make the job's results follow the tables as they are now, \
@@ -121,6 +123,8 @@ enum Phase {
     Sweep(u64),
     /// The rows that differ are inserted or updated.
     Compare,
+    /// The entries of the [index](unique) are removed, from this page of the state on.
+    Forget(u64),
 }
 
 impl Kept {

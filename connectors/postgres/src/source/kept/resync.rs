@@ -174,7 +174,7 @@ impl Turns {
         let mut keeper = Keeper { wanted, layout, position, out, buffers, at };
         let end = Instant::now() + length;
         while let Some(phase) = keeper.phase().filter(|_| Instant::now() < end) {
-            if matches!(phase, Phase::Sweep(_))
+            if matches!(phase, Phase::Sweep(_) | Phase::Forget(_))
                 || keeper.read_rows(&mut connection, published, end).await?
             {
                 keeper.continue_resync(self.has_begun_here).await?;
@@ -253,8 +253,10 @@ impl<R: Reader<Position = Position, Out: Owned>> Keeper<'_, R> {
                 .sweep(page)
                 .await?
                 .map(Phase::Sweep)
-                .or((differing > 0).then_some(Phase::Compare)),
-            Phase::Compare => None,
+                .or((differing > 0).then_some(Phase::Compare))
+                .or(self.forgetting(0)),
+            Phase::Compare => self.forgetting(0),
+            Phase::Forget(page) => self.forget(page).await,
         };
         let resync = self.position.kept.resync_mut();
         match next {

@@ -115,7 +115,8 @@ fn first_position() -> Position {
 fn layout(position: &mut Position, wanted: &Wanted<Out>, names: &[&str]) -> Layout {
     let sent: Vec<_> =
         names.iter().map(|it| Sent { name: (*it).into(), ..Sent::default() }).collect();
-    Layout::new(&mut position.kept, wanted, &sent, vec![0])
+    let unique = UniqueColumns { columns: vec![("n".into(), false)], is_deferrable: true };
+    Layout::new(&mut position.kept, wanted, &sent, vec![0], &[unique])
 }
 
 struct History(Vec<Action>);
@@ -189,6 +190,7 @@ impl Reader for History {
         let (layout, buffers) =
             (&layout(position, wanted, &["id", "n", "large"]), &mut Buffers::default());
         let mut keeper = Keeper { wanted, layout, position, out, buffers, at: 0 };
+        keeper.repeat_rows().await;
         keeper.play(&self.0).await.map_err(|it| it.failure(false))
     }
 }
@@ -210,6 +212,8 @@ fn copy_state(from: &mut KitReader<History>, to: &mut KitReader<History>) {
 #[derive(Default)]
 struct Outcome {
     copy: BTreeMap<u8, (u8, u8)>,
+    /// A copy whose key is `n`.
+    by_number: BTreeMap<u8, u8>,
     error: Option<String>,
     resyncs: usize,
 }
@@ -231,6 +235,8 @@ fn run(actions: Vec<Action>, mut crashes: u64) -> Outcome {
                 let change = task.current().1;
                 assert_eq!(outcome.copy.remove(&change.row().0), change.before().map(|it| it.1));
                 outcome.copy.extend(change.after().copied());
+                change.before().inspect(|(_, (n, _))| _ = outcome.by_number.remove(n));
+                outcome.by_number.extend(change.after().map(|(id, (n, _))| (*n, *id)));
             }
             Ok(_) => continue,
             Err(error) => return Outcome { error: Some(error), ..outcome },
@@ -254,7 +260,9 @@ proptest! {
         let mut table = Table::new();
         actions.iter().for_each(|action| _ = perform(*action, &mut table));
         let good = table.iter().filter_map(|(id, it)| Some((*id, (it.0.try_into().ok()?, it.1))));
-        let Outcome { copy, error, .. } = run(actions, crashes);
+        let Outcome { copy, error, by_number, .. } = run(actions, crashes);
+        prop_assert!(copy.values().all(|(n, _)| by_number.contains_key(n)));
+        prop_assert!(by_number.iter().all(|(n, id)| copy[id].0 == *n));
         prop_assert_eq!((copy, error), (good.collect::<BTreeMap<_, _>>(), None));
     }
 }
