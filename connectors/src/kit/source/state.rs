@@ -63,10 +63,10 @@ impl QueuedState {
         self.taken = 0;
     }
 
-    /// Performs the write of the next item. False if the task has to load its key first.
+    /// Performs the writes of the next item. False if the task has to load a key first.
     #[inline]
     pub(super) fn take_item(&mut self) -> bool {
-        if let Some(write) = self.writes.front().filter(|it| it.item == self.taken) {
+        while let Some(write) = self.writes.front().filter(|it| it.item == self.taken) {
             let value = write.value.clone().map(|range| &self.bytes[range]);
             if self.state.set(write.hash, &self.bytes[write.key.clone()], value).is_pending() {
                 self.state.prefetch(self.writes.iter().map(|it| it.hash));
@@ -129,7 +129,8 @@ impl<R: Reader> Output<R> {
         self.wait_for(|it| it.get(hash, key, value)).await
     }
 
-    /// Sets or removes a value, together with the position that has to be pushed next.
+    /// Sets or removes a value, together with the position that has to be pushed next. Of several
+    /// writes for one position, an epoch can have all but the last one without it.
     pub fn set_state(&mut self, key: &[u8], value: Option<&[u8]>) {
         let queue = &mut *self.queue.lock();
         let QueuedState { writes, bytes, filter, .. } =
