@@ -274,7 +274,10 @@ async fn change(
 pub(crate) fn requirements(table: &Metadata) -> Value {
     let branches =
         [MAIN].into_iter().chain((table.branches != Branches::default()).then_some(REPLACEMENT));
-    let is_unmoved = |name| json!({"type": "assert-ref-snapshot-id", "ref": name, "snapshot-id": table.head(name)});
+    let is_unmoved = |name| {
+        let head = table.head(name);
+        json!({"type": "assert-ref-snapshot-id", "ref": name, "snapshot-id": head})
+    };
     let is_same = json!({"type": "assert-table-uuid", "uuid": table.table_uuid});
     [is_same].into_iter().chain(branches.map(is_unmoved)).collect()
 }

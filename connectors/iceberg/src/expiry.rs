@@ -56,7 +56,7 @@ pub(crate) async fn expire(
     let Some(now) = now else { return Ok(true) };
     let gone = old.iter().copied().filter(|it| now.snapshot(it.snapshot_id).is_none());
     let folders = ["data", "metadata"].map(|kind| now.folder(kind) + "/");
-    // A file that was imported belongs to whoever has written it.
+    // A file that was imported belongs to the program that has written it.
     let is_own =
         |url: &&String| folders.iter().any(|it| url.starts_with(it)) && !url.contains("/../");
     let files = unreached(gone, &now).await?;

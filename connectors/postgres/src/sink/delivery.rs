@@ -347,7 +347,7 @@ async fn attempt<T>(
 }
 
 fn advise_on_row(error: Error) -> Error {
-    let remedy = "the row and those behind it wait in the checkpoint: change the table, or give the \
-        database `.rejects(\"table\")`, and start the job again";
+    let remedy = "the row and those behind it wait in the checkpoint: change the table, or give \
+        the database `.rejects(\"table\")`, and start the job again";
     if error.is_of_row() { error.advise(remedy) } else { error }
 }

@@ -290,7 +290,7 @@ pub struct TableWriter<In: Record> {
 }
 
 impl<In: Record> TableWriter<In> {
-    /// Works on the table as it is now. A failure closes the connection, which ends its transaction.
+    /// Works on the table as it is now. A failure closes the connection and its transaction.
     async fn call<T>(
         &self,
         work: impl AsyncFnOnce(&mut Connection, &Table, &Rows) -> Result<T>,

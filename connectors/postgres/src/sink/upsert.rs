@@ -223,7 +223,8 @@ impl Upsert {
         let own = Vec::from_iter(self.key.iter().map(|index| format!("v{index}"))).join(", ");
         let key = list("", table.key().iter().map(|column| &column.name));
         Some(format!(
-            "WITH l AS ({}), spelled AS (SELECT DISTINCT ON (1) ROW({own})::text COLLATE \"C\" s, * \
+            "WITH l AS ({}), \
+             spelled AS (SELECT DISTINCT ON (1) ROW({own})::text COLLATE \"C\" s, * \
                FROM (SELECT {own}, n, deletes FROM l UNION ALL SELECT {key}, 0, false FROM {} \
                  WHERE ({key}) IN (SELECT {own} FROM l)) a ORDER BY 1, n DESC) \
              SELECT min(s), max(s) FROM spelled WHERE NOT deletes GROUP BY {own} \

@@ -283,8 +283,8 @@ impl<Out: Owned> Changes<Out> {
         again("the slot cannot send the changes that follow")
     }
 
-    /// True if the source begins to keep the rows of a table. Unless that `is_new`, they have passed
-    /// through so far, and the job may not have the memory for more than it must keep.
+    /// True if the source begins to keep the rows of a table. Unless that `is_new`, they have
+    /// passed through so far, and the job may not have the memory for more than it must keep.
     fn keeps(&self, published: &Published, publication: &Publication, is_new: bool) -> bool {
         let Published { table, catalog, .. } = published;
         let is_full = catalog.members.get(&table.oid).is_some_and(|it| it.has_full_identity);

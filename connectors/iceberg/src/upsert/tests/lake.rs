@@ -71,7 +71,9 @@ impl Lake {
     /// Gives new files a partition by this transform of the column with this id.
     pub(super) fn repartition(&self, column: i32, transform: &str) {
         let (id, mut table) = (self.metadata().default_spec_id + 1, self.table.borrow_mut());
-        let field = json!({"source-id": column, "field-id": 1010 + id, "name": "p", "transform": transform});
+        let field = json!({
+            "source-id": column, "field-id": 1010 + id, "name": "p", "transform": transform,
+        });
         let spec = json!({"spec-id": id, "fields": [field]});
         table["partition-specs"].as_array_mut().unwrap().push(spec);
         table["default-spec-id"] = json!(id);

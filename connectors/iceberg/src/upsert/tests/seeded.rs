@@ -1,5 +1,5 @@
-//! Two processes deliver the same batches, beside an engine that compacts, deletes rows, changes the
-//! partitions and expires snapshots. Answers get lost, and processes are killed.
+//! Two processes deliver the same batches, beside an engine that compacts, deletes rows, changes
+//! the partitions and expires snapshots. Answers get lost, and processes are killed.
 //! Each snapshot is compared with a map.
 
 use std::cell::{Cell, RefCell};

@@ -253,8 +253,8 @@ impl<'a, Out: Owned> Server<'a, Out> {
         lasting.extend(published.gaps(wanted, publication));
         lasting.extend(adviser.identity_warning(published).await?);
         lasting.extend((self.changes.keeps_rows && !published.is_kept).then(|| format!(
-            "the rows of `{name}` are not kept. That needs a key, a publication of all changes, and \
-             no `.ignore_truncate()`"
+            "the rows of `{name}` are not kept. That needs a key, a publication of all changes, \
+             and no `.ignore_truncate()`"
         )));
         wanted.warn_once(lasting, &self.reporter);
         if old == Some(&new) {
