@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn a_form_can_be_made_of_the_options() {
-        let options = JobOption::all(&Job::command());
+        let options = JobOption::all(&replace_rows::add_option(Job::command()));
         let own: Vec<_> = options.iter().filter(|it| !it.runtime).collect();
         let names: Vec<_> = own.iter().map(|it| it.option.as_deref()).collect();
         assert_eq!(names, [None, Some("--out"), Some("-c"), Some("--exact")]);

@@ -135,8 +135,12 @@ fn every_metric_that_a_page_names_exists() {
                 let endings = ["", "_bucket", "_sum", "_count"];
                 let is_known =
                     |ending: &&str| word.strip_suffix(*ending).is_some_and(|it| known.contains(it));
-                // Jobs name the first kind, and the other word is a table in PostgreSQL.
-                let is_other = word.starts_with("gear_job_") || word == "gear_marks";
+                // Jobs name the first kind, and sinks keep the others in their targets.
+                let is_other = word.starts_with("gear_job_")
+                    || matches!(
+                        word,
+                        "gear_marks" | "gear_waiting" | "gear_stale_" | "gear_replacement"
+                    );
                 if !endings.iter().any(is_known) && !is_other {
                     breaches.push(format!("{}:{line}: there is no metric `{word}`", page.path));
                 }
