@@ -129,6 +129,9 @@ struct Options {
     /// A catalog of Iceberg, which gets the changes and the rows of `items`
     #[arg(long)]
     lake: Option<String>,
+    /// Expires the snapshots of those rows after this many seconds
+    #[arg(long)]
+    expire: Option<u32>,
     /// Reads `items` as another type
     #[arg(long)]
     read_as: Option<Version>,
@@ -146,9 +149,8 @@ struct Options {
 const PUBLICATION: &str = "It's \"all\"";
 
 fn main() -> ExitCode {
-    let options = ["lenient", "cost", "rejects", "replica", "narrow", "read_as", "again", "also"];
-    options
-        .into_iter()
+    "lenient cost rejects replica narrow read_as again also keep target expire"
+        .split(' ')
         .fold(gear_node::JobMain::new("tables", job), |it, name| it.display_option(name))
         .run()
 }
@@ -157,7 +159,7 @@ fn items(app: &mut App<Options>, source: &postgres::Database, slot: &str) {
     let Options { password, lenient, also, cost, rejects, replica, narrow, target, lake, .. } =
         app.options().clone();
     let changes = source.changes(PUBLICATION);
-    let Options { read_as, history, keep, again, .. } = app.options().clone();
+    let Options { read_as, history, keep, again, expire, .. } = app.options().clone();
     let item = |id, name, user_id| Item { id, name, user_id: Some(user_id) };
     let mut changes = match read_as {
         None => changes.table("items", |it: Change<Item>, at| (Some(at), it)),
@@ -218,6 +220,8 @@ fn items(app: &mut App<Options>, source: &postgres::Database, slot: &str) {
             first.clone().map("change", |it| it.1).sink("copy", target.apply::<$row>("items copy"));
             if let Some(catalog) = catalog {
                 let rows = catalog.table(&format!("rows.{slot}")).create().key(["id"]);
+                let rows =
+                    expire.iter().fold(rows, |it, span| it.keep_history(seconds((*span).into())));
                 let rows = rows.apply::<$row>().batch_after(millis(300));
                 first.clone().map("row", |it| it.1).sink("rows", rows);
                 let table = catalog.table(&format!("shop.{slot}")).create();

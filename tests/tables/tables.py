@@ -8,6 +8,8 @@ append TABLE           adds such a row
 meddle TABLE           adds a row with only a time, and expires all older snapshots
 drop TABLE COLUMN      drops a column
 delete TABLE [FILTER]  deletes rows
+undo TABLE             rolls the table back to before its last change of rows
+refs TABLE             prints its branches and tags
 remove TABLE           drops the table
 time TABLE rows|keys   prints the seconds of a scan, or of pyarrow's scan of the column `id`, and the rows
 """
@@ -24,6 +26,7 @@ import pyarrow.parquet as pq
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.table import Table
+from pyiceberg.table.snapshots import Operation, ancestors_of
 from pyiceberg.transforms import HourTransform
 
 # Another order and more columns than the sink's type has.
@@ -47,7 +50,8 @@ SALES = pa.schema(
         ("large", pa.list_(pa.decimal128(38, 10))),
     ]
 )
-MERGE = {"commit.manifest.min-count-to-merge": "3"}
+MERGE = {"commit.manifest.min-count-to-merge": "3", "write.avro.compression-codec": "snappy"}
+MOVE = Operation.REPLACE
 
 
 def text(value: object) -> str:
@@ -102,6 +106,11 @@ def main(action: str, name: str, argument: str = "true") -> None:
         print(sorted(timeit.repeat(read, number=1, repeat=5))[2], len(read()))
     elif action == "delete":
         table.delete(argument)
+    elif action == "undo":
+        changes = (it for it in ancestors_of(table.current_snapshot(), table.metadata) if it.summary.operation != MOVE)
+        table.manage_snapshots().rollback_to_snapshot(next(changes).parent_snapshot_id).commit()
+    elif action == "refs":
+        print(*map(json.dumps, table.refs()))
     elif action == "remove":
         catalog.drop_table(name)
     elif action == "drop":

@@ -101,6 +101,12 @@ pub(crate) fn epoch(rig: &mut Rig, epoch: u64) -> TaskSnapshot {
     rig.snapshots[&epoch].clone()
 }
 
+/// What the barrier of a first epoch says.
+fn is_backlog(rig: &mut Rig) -> bool {
+    epoch(rig, 1);
+    rig.out.iter().any(|(_, item)| matches!(item, Item::Barrier(it) if it.born.0 & 1 == 1))
+}
+
 /// The last watermark that was sent, in seconds after the first record.
 pub(crate) fn watermark(rig: &Rig) -> Option<i64> {
     rig.out.iter().rev().find_map(|(_, item)| match item {
@@ -114,6 +120,12 @@ fn with_milliseconds(wrong: usize) -> Vec<i64> {
     let mut times: Vec<i64> = (0..500).map(|number| BEGIN + number / 10).collect();
     times[wrong] *= 1_000;
     times
+}
+
+#[test]
+fn the_backlog_of_a_source_ends_when_it_has_caught_up() {
+    let mut rig = read(&[BEGIN], Watermarks::monotonic(), None);
+    assert!(!is_backlog(&mut rig));
 }
 
 #[test]
@@ -251,6 +263,7 @@ fn a_partition_that_is_still_being_probed_is_not_silent() {
     rig.settle();
     let silent = &rig.task.connector_figures()[0];
     assert_eq!((&*silent.name, silent.value), (SILENT_SINCE, (BEGIN + 3_640) as u64));
+    assert!(is_backlog(&mut rig));
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //! holds: the copy equals the source, or the job has said why not. A schedule without harm must not
 //! stop the job. The servers are real, because a model would share the beliefs of the connector.
 //!
-//! With kept rows the rule is stricter: the copies and the totals are right after each schedule.
+//! With kept rows, only harm to a target counts as harm. After any harm, the repair has to make the
+//! copies and the totals right.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -17,129 +18,8 @@ use gear_tests::services::Kind;
 use serde::Deserialize;
 
 use super::iceberg::python;
-use super::items::{COLUMNS, COPY, HISTORY, Items};
-
-/// Enough for back-pressure in the snapshot.
-const ROWS: u64 = 6_000;
-/// Rows up to this id are never deleted, so the rows that refer to their copies must stay.
-const LASTING: u64 = 20;
-const LOW: &str = "CREATE TABLE low PARTITION OF second FOR VALUES FROM (0) TO (3000)";
-
-enum Action {
-    Sql(String),
-    Wait(u64),
-    Kill,
-    /// Kills the job as soon as it has got some changes of a second read.
-    KillInResync,
-    /// Drops the slot and writes, while the job is stopped.
-    DropSlot,
-    Crash,
-    /// The server begins a new timeline, as a promoted standby does.
-    Promote,
-    /// The server goes back to a copy of its disk, while the job is stopped.
-    Restore,
-    /// Another program appends to the table of Iceberg, and expires its snapshots.
-    Meddle,
-    /// The catalog carries out the next commit, and its answer is lost.
-    LoseAnswer,
-}
-
-fn harmless(dice: &mut Dice, has_lake: bool) -> Action {
-    let table = ["items", "second"][dice.below(2) as usize];
-    let (id, other) = (LASTING + 1 + dice.below(ROWS - LASTING), ROWS + dice.below(1 << 40));
-    let (one, two) = (1 + dice.below(LASTING), id);
-    Action::Sql(match dice.below(if has_lake { 34 } else { 28 }) {
-        0..3 => format!("UPDATE {table} SET user_id = user_id + 1 WHERE id % 50 = {}", id % 50),
-        3 => format!("DELETE FROM {table} WHERE id BETWEEN {id} AND {id} + 30"),
-        4 => format!(
-            "INSERT INTO {table} (id, name, user_id)
-             SELECT i, i, 0 FROM generate_series({other}, {other} + 99) i"
-        ),
-        5 => format!("UPDATE {table} SET id = {other} WHERE id = {id}"),
-        6..9 => format!(
-            "DO $$ DECLARE a text := (SELECT name FROM items WHERE id = {one});
-               b text := (SELECT name FROM items WHERE id = {two}); BEGIN
-               UPDATE items SET name = NULL WHERE id = {one};
-               UPDATE items SET name = a WHERE id = {two};
-               UPDATE items SET name = b WHERE id = {one}; END $$"
-        ),
-        9 => format!("VACUUM FULL {table}"),
-        10..13 => format!("ALTER TABLE {table} ADD c{other} float DEFAULT random()"),
-        13 => format!("ALTER TABLE {table} ALTER user_id TYPE bigint"),
-        14 => format!("ALTER TABLE {table} ALTER user_id SET DEFAULT {id}"),
-        15 => format!("BEGIN; LOCK {COPY}; SELECT pg_sleep(0.4); COMMIT"),
-        16 => "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-               WHERE application_name ~ '^gear'"
-            .into(),
-        17..22 => return Action::Wait(dice.below(600)),
-        22..26 => return Action::Kill,
-        26 => return Action::Crash,
-        27 => return Action::Promote,
-        28..30 => return Action::Meddle,
-        _ => return Action::LoseAnswer,
-    })
-}
-
-/// An action that the job cannot follow, and what the job has to say then.
-fn harmful(dice: &mut Dice) -> (Action, &'static [&'static str]) {
-    let (sql, says): (&str, &[&str]) = match dice.below(8) {
-        0 => (
-            "ALTER TABLE items ADD next bigint; UPDATE items SET next = user_id + 1; BEGIN;
-             ALTER TABLE items DROP user_id; ALTER TABLE items RENAME next TO user_id; COMMIT",
-            &["`user_id`"],
-        ),
-        1 => ("ALTER TABLE items ALTER user_id TYPE bigint USING user_id + 1", &["USING"]),
-        2 => (
-            "BEGIN; ALTER TABLE items RENAME user_id TO x; UPDATE items SET x = x + 1;
-             ALTER TABLE items RENAME x TO user_id; COMMIT",
-            &["`user_id`"],
-        ),
-        3 => ("TRUNCATE second", &["`.ignore_truncate()`"]),
-        4 => (
-            "ALTER PUBLICATION PUB DROP TABLE second; UPDATE second SET user_id = -1;
-             ALTER PUBLICATION PUB ADD TABLE second",
-            &["publication"],
-        ),
-        5 => ("UPDATE items SET user_id = -99 WHERE id % 7 = 0 AND id < 99", &["check constraint"]),
-        _ => return (Action::Restore, &["backup that lacks changes", "has lost rows"]),
-    };
-    (Action::Sql(sql.into()), says)
-}
-
-/// Actions that send no changes, for kept tables. `second` has the partitions `low` and `high`.
-fn unseen(dice: &mut Dice) -> Vec<Action> {
-    let (table, id) = (["items", "second"][dice.below(2) as usize], dice.below(1 << 40));
-    let fill = "INSERT INTO second (id, user_id) SELECT i, 1 FROM generate_series(1, 900) i";
-    let sql = match dice.below(10) {
-        0 => format!(
-            "ALTER TABLE {table} ADD next bigint; UPDATE {table} SET next = user_id + 1;
-             ALTER TABLE {table} DROP user_id; ALTER TABLE {table} RENAME next TO user_id"
-        ),
-        1 | 2 => format!("ALTER TABLE {table} ALTER user_id TYPE bigint USING user_id + 1"),
-        3 => format!(
-            "ALTER TABLE {table} RENAME user_id TO x; UPDATE {table} SET x = x + 1;
-             ALTER TABLE {table} RENAME x TO user_id"
-        ),
-        4 => format!("TRUNCATE {}; {fill}", ["second", "low"][dice.below(2) as usize]),
-        5 => format!("DROP TABLE low; {LOW}; {fill}"),
-        6 => "ALTER TABLE second DETACH PARTITION high; UPDATE high SET user_id = user_id + 1;
-              ALTER TABLE second ATTACH PARTITION high DEFAULT"
-            .into(),
-        7 => format!(
-            "ALTER PUBLICATION PUB DROP TABLE {table}; DELETE FROM {table} WHERE id % 99 = 77;
-             UPDATE {table} SET user_id = user_id + 1; ALTER PUBLICATION PUB ADD TABLE {table}"
-        ),
-        8 => format!(
-            "CREATE TABLE t{id} (LIKE items INCLUDING ALL); ALTER PUBLICATION PUB ADD TABLE t{id};
-             INSERT INTO t{id} SELECT id, name FROM items WHERE id % 99 <> 88;
-             UPDATE t{id} SET user_id = {}; DROP TABLE items; ALTER TABLE t{id} RENAME TO items",
-            id % 99
-        ),
-        _ => return vec![Action::DropSlot, Action::KillInResync],
-    };
-    let kill = (dice.below(2) == 0).then_some(Action::KillInResync);
-    [Action::Sql(sql)].into_iter().chain(kill).collect()
-}
+use super::items::{ADVICE, COLUMNS, COPY, HISTORY, Items, REPAIR, UPDATE};
+use super::schedule::{Action, LASTING, LOW, ROWS, Schedule};
 
 /// Copies bytes as long as they pass.
 fn pass(mut from: TcpStream, mut to: TcpStream, passes: impl Fn(&[u8]) -> bool + Send + 'static) {
@@ -176,10 +56,14 @@ fn proxy(catalog: &str, loses: Arc<AtomicBool>) -> String {
     url
 }
 
+fn note(text: &str) {
+    println!("-- {text}");
+}
+
 struct Run {
     items: Items,
     name: String,
-    cost: String,
+    options: Vec<String>,
     is_kept: bool,
     /// The URL of the proxy, if the job has a table of Iceberg.
     lake: Option<String>,
@@ -216,15 +100,12 @@ impl Run {
         let items =
             Items::on(if has_lake { Kind::Tables } else { Kind::Postgres }, &name, &statements);
         if is_kept {
-            // A second read does not know in which order rows have exchanged their unique values.
             items.run(&format!(
                 r#"DROP TABLE second; CREATE TABLE second ({COLUMNS}) PARTITION BY RANGE (id);
                    {LOW}; CREATE TABLE high PARTITION OF second DEFAULT;
                    INSERT INTO second TABLE items; ALTER PUBLICATION PUB ADD TABLE second;
                    ALTER PUBLICATION PUB SET (publish_via_partition_root);
-                   ALTER TABLE {COPY} DROP CONSTRAINT "items copy_name_key";
-                   ALTER TABLE items DROP CONSTRAINT items_name_key, REPLICA IDENTITY {},
-                     ALTER name SET STORAGE EXTERNAL;
+                   ALTER TABLE items REPLICA IDENTITY {}, ALTER name SET STORAGE EXTERNAL;
                    UPDATE items SET name = repeat('x', 2500) || id WHERE id % 8 = 0"#,
                 if seed.is_multiple_of(4) { "FULL" } else { "DEFAULT" }
             ));
@@ -233,7 +114,7 @@ impl Run {
         Self {
             items,
             name,
-            cost: format!("--cost={cost}"),
+            options: vec![format!("--cost={cost}")],
             is_kept,
             lake,
             loses,
@@ -242,7 +123,12 @@ impl Run {
     }
 
     fn start(&self) -> Running {
-        let mut options = vec!["--also=second", "--rejects", &self.cost];
+        self.start_with(&[])
+    }
+
+    fn start_with(&self, more: &[&str]) -> Running {
+        let mut options = [&["--also=second", "--rejects"], more].concat();
+        options.extend(self.options.iter().map(String::as_str));
         if self.is_kept {
             options.extend(["--keep", "--history"]);
         }
@@ -253,7 +139,6 @@ impl Run {
     }
 
     fn carry_out(&mut self, action: &Action, mut job: Running) -> Running {
-        let note = |text: &str| println!("-- {text}");
         match action {
             Action::Sql(sql) => {
                 println!("{sql};");
@@ -303,9 +188,7 @@ impl Run {
                 self.said += &job.wait().err;
                 self.items.while_down("rm -r data && mv backup data");
                 self.items.sql("UPDATE items SET user_id = -2 WHERE id = 1");
-                // Once the log is as long as it was, nothing tells that it is another one.
-                job = self.start();
-                job.wait_until(|| self.is_equal());
+                return self.start();
             }
             Action::Meddle => {
                 note("append to the table of Iceberg, and expire its snapshots");
@@ -315,8 +198,82 @@ impl Run {
                 note("lose the answer to the next commit");
                 self.loses.store(true, Ordering::SeqCst);
             }
+            Action::RestoreCopy => {
+                note("save the copy, write, and restore it");
+                self.items.back_up_copy();
+                self.write(&mut job);
+                self.items.restore_copy();
+            }
+            Action::RecreateCopy => {
+                note("write, drop the second copy, create it again, and write");
+                self.write(&mut job);
+                self.items.sql(&format!(
+                    r#"BEGIN; DROP TABLE "second copy"; CREATE TABLE "second copy" ({COLUMNS});
+                       COMMIT; INSERT INTO second (id, user_id) VALUES (1::bigint << 50, 0)"#
+                ));
+            }
+            Action::RollBack => return self.roll_back(job),
+            Action::OlderState => return self.go_back(job),
         }
         job
+    }
+
+    /// Makes changes that the copies get.
+    fn write(&self, job: &mut Running) {
+        self.items.sql(&format!("{UPDATE} WHERE id < 99; DELETE FROM items WHERE id = 99"));
+        self.await_right(job);
+    }
+
+    fn await_right(&self, job: &mut Running) {
+        assert!(job.wait_until(|| self.is_right()), "{}{}", self.said, job.err());
+    }
+
+    fn roll_back(&mut self, mut job: Running) -> Running {
+        note("write twice, stop the job, roll the copy in Iceberg back, and start the job");
+        (0..2).for_each(|_| self.write(&mut job));
+        job.interrupt();
+        self.said += &job.wait().err;
+        python::<()>(&self.items.services, &["undo", &format!("rows.{}", self.name)]);
+        self.start()
+    }
+
+    fn go_back(&mut self, job: Running) -> Running {
+        note("save the state, insert a row, stop the job, delete the row, and go back");
+        self.said += &job.kill().err;
+        self.items.shell("cp -a gear-state older");
+        self.items.sql("INSERT INTO items (id, user_id) VALUES (1::bigint << 52, 0)");
+        self.write(&mut self.start());
+        self.items.sql("DELETE FROM items WHERE id = 1::bigint << 52");
+        self.items.shell("rm -r gear-state && mv older gear-state");
+        self.options.extend(self.is_kept.then(|| "--again=older".into()));
+        self.start()
+    }
+
+    /// Follows the advice of the job, and interrupts that.
+    fn repair(&mut self, job: Running) -> Running {
+        note("repair the copies, and kill the job at its first batch");
+        self.said += &job.kill().err;
+        // What is appended would have all rows twice.
+        self.items.sql(&format!(
+            r#"TRUNCATE {HISTORY}; ALTER TABLE {COPY} DROP CONSTRAINT "items copy_user_id_check""#
+        ));
+        if self.lake.is_some() {
+            python::<()>(&self.items.services, &["remove", &format!("shop.{}", self.name)]);
+        }
+        self.items.sql(&format!(
+            "DELETE FROM items WHERE id % 99 = 66; UPDATE items SET user_id = -7 WHERE id = 1; \
+             INSERT INTO {COPY} VALUES (1::bigint << 51)"
+        ));
+        let mut job = self.start_with(&REPAIR);
+        assert!(job.wait_until(|| self.items.count("user_id = -7") > 0), "{}", job.err());
+        self.said += &job.kill().err;
+        let mut job = self.start_with(&["--replace-rows"]);
+        self.await_right(&mut job);
+        job
+    }
+
+    fn is_right(&self) -> bool {
+        self.is_equal() && (self.lake.is_none() || self.is_logged())
     }
 
     fn is_equal(&self) -> bool {
@@ -365,26 +322,7 @@ impl Run {
 
 /// Prints the schedule while it runs. Its timing does not repeat exactly.
 fn run(seed: u64, is_kept: bool) {
-    let mut dice = Dice::of(seed);
-    let (has_lake, cost) = (seed % 10 == 3, dice.below(3).min(1) * 150);
-    let mut actions: Vec<_> =
-        (0..6 + dice.below(10)).map(|_| harmless(&mut dice, has_lake)).collect();
-    let mut reasons: &[&str] = &[];
-    if is_kept {
-        let mut has_lost_slot = false;
-        for _ in 0..1 + dice.below(3) {
-            let (more, at) = (unseen(&mut dice), dice.below(actions.len() as u64) as usize);
-            // A second loss may come during the second read, which stops the job.
-            if !matches!(more[0], Action::DropSlot) || !std::mem::replace(&mut has_lost_slot, true)
-            {
-                actions.splice(at..at, more);
-            }
-        }
-    } else if dice.below(5) < 2 {
-        let harm;
-        (harm, reasons) = harmful(&mut dice);
-        actions.insert(dice.below(actions.len() as u64) as usize, harm);
-    }
+    let Schedule { actions, reasons, has_lake, cost } = Schedule::of(seed, is_kept);
     println!("\n-- GEAR_TEST_SEED={seed}");
     let mut run = Run::new(seed, has_lake, cost, is_kept);
     let mut job = run.start();
@@ -398,12 +336,17 @@ fn run(seed: u64, is_kept: bool) {
     let is_right = |said: &str| {
         let said =
             [&run.said, said, &run.items.sql("SELECT DISTINCT reason FROM refused")].concat();
-        reasons.iter().any(|it| said.contains(it))
-            || run.is_equal() && (!has_lake || run.is_logged())
+        reasons.iter().any(|it| said.contains(it)) || run.is_right()
     };
     let said = job.err_file();
     let holds = job.wait_until(|| is_right(&std::fs::read_to_string(&said).unwrap()));
     assert!(holds && !(reasons.is_empty() && job.has_ended()), "{}{}", run.said, job.err());
+    if reasons.is_empty() {
+        let said = run.said.clone() + &job.err();
+        assert!(!said.contains(ADVICE), "a false alarm: {said}");
+    } else {
+        job = run.repair(job);
+    }
     assert_eq!(run.items.difference("TABLE child", "TABLE adopted"), "0", "an update has deleted");
     assert_eq!(run.items.wrong_old_rows(), "");
     drop(job);

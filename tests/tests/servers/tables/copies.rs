@@ -175,5 +175,5 @@ fn a_sink_behind_a_pool_of_transactions_leaves_no_settings_to_other_clients() {
         let asked = items.client("psql").args(["-XAtc", set, &url]).output().unwrap();
         assert!(asked.status.success() && asked.stdout.is_empty(), "{asked:?}");
     }
-    assert!(!job.err().contains("warning"), "{}", job.err());
+    assert!(!job.err().contains("WARN"), "{}", job.err());
 }

@@ -2,17 +2,11 @@
 
 use gear_tests::process::Running;
 
-use super::items::{COLUMNS, COPY, HISTORY, Items, ROWS};
+use super::items::{COLUMNS, COPY, HISTORY, Items, PUBLISH, ROWS, UPDATE};
 
-const PUBLISH: &str = "CREATE PUBLICATION PUB FOR TABLE items WITH (publish_via_partition_root)";
 /// A text that is stored apart from its row (TOAST).
 const LARGE: &str = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1, 300) i)";
-const UPDATE: &str = "UPDATE items SET user_id = user_id + 1";
 const CONSENT: &str = "`.read_again(\"a new label\")`";
-
-fn plain(name: &str) -> Items {
-    Items::new(name, &format!("CREATE TABLE items ({COLUMNS}); {ROWS}; {PUBLISH}"))
-}
 
 impl Items {
     fn with_history(&self, options: &[&str]) -> Running {
@@ -49,7 +43,7 @@ impl Items {
 
 #[test]
 fn changes_have_whole_rows_with_their_large_values_and_need_no_second_read() {
-    let items = plain("whole");
+    let items = Items::plain("whole");
     let mut job = items.healed(&[]);
     let insert = format!("BEGIN; INSERT INTO items VALUES (4, {LARGE}, 4); {UPDATE}; COMMIT");
     items.follow(
@@ -103,7 +97,7 @@ fn a_key_may_be_large_or_an_index_and_a_publication_may_filter_rows_and_columns(
 
 #[test]
 fn migrations_that_send_no_changes_heal() {
-    let items = plain("migrated");
+    let items = Items::plain("migrated");
     items.follow(
         &mut items.healed(&[]),
         &[
@@ -182,7 +176,7 @@ fn partitions_come_and_go() {
 
 #[test]
 fn a_new_field_gets_its_values_and_a_renamed_one_keeps_them() {
-    let items = plain("fields");
+    let items = Items::plain("fields");
     items.await_rows(
         &mut items.with_history(&["--read-as=narrow"]),
         "SELECT id, name, 0 FROM items",
@@ -203,7 +197,7 @@ fn a_new_field_gets_its_values_and_a_renamed_one_keeps_them() {
 
 #[test]
 fn a_lost_slot_heals_and_a_table_that_returns_to_the_job_begins_anew() {
-    let items = plain("slotless");
+    let items = Items::plain("slotless");
     items.run(&format!(
         "CREATE TABLE second ({COLUMNS}); CREATE TABLE \"second copy\" ({COLUMNS});
          INSERT INTO second TABLE items; ALTER PUBLICATION PUB ADD TABLE second"
@@ -231,7 +225,7 @@ fn a_lost_slot_heals_and_a_table_that_returns_to_the_job_begins_anew() {
 
 #[test]
 fn what_could_empty_a_copy_needs_consent() {
-    let items = plain("consent");
+    let items = Items::plain("consent");
     items.healed(&["--again=first"]);
     items.sql("DELETE FROM items WHERE id = 1");
     items.with_free_slot("pg_replication_slot_advance('consent', pg_current_wal_lsn())");
@@ -257,7 +251,7 @@ fn what_could_empty_a_copy_needs_consent() {
 
 #[test]
 fn with_consent_the_job_follows_a_restored_backup() {
-    let items = plain("restored");
+    let items = Items::plain("restored");
     items.healed(&[]);
     items.while_down("cp -a data backup");
     items.sql(&format!("SELECT pg_switch_wal(); {UPDATE}; UPDATE items SET id = 9 WHERE id = 1"));
@@ -280,7 +274,7 @@ fn with_consent_the_job_follows_a_restored_backup() {
 
 #[test]
 fn the_job_waits_for_a_server_that_cannot_decode_in_recovery() {
-    let items = plain("recovering");
+    let items = Items::plain("recovering");
     items.healed(&[]);
     items.services.kill("postgres").unwrap();
     std::fs::write(items.services.folder().join("postgres/data/standby.signal"), "").unwrap();
@@ -295,7 +289,7 @@ fn the_job_waits_for_a_server_that_cannot_decode_in_recovery() {
 
 #[test]
 fn changes_pass_while_an_open_transaction_delays_the_second_read() {
-    let items = plain("delayed");
+    let items = Items::plain("delayed");
     let mut job = items.healed(&[]);
     let mut open = items.client("psql");
     let sleep = "SELECT pg_sleep(60) WHERE txid_current() > 0";
@@ -316,7 +310,7 @@ fn changes_pass_while_an_open_transaction_delays_the_second_read() {
 
 #[test]
 fn rows_beyond_the_memory_heal_across_kills_and_can_be_captured() {
-    let (items, count) = (plain("beyond"), gear_tests::size(20_000, 200_000));
+    let (items, count) = (Items::plain("beyond"), gear_tests::size(20_000, 200_000));
     items.sql(&format!(
         "INSERT INTO items SELECT i, repeat(md5(i::text), 20), i
         FROM generate_series(4, {count}) i"
@@ -372,5 +366,52 @@ fn each_row_of_a_table_without_a_key_counts_once_across_kills() {
         );
         let mut job = items.with_history(&[]);
         assert!(job.wait_until(|| items.difference(table, &got) == "0"), "{}", job.err());
+    }
+}
+
+#[test]
+fn a_publication_that_was_made_again_is_a_lost_slot() {
+    let items = Items::plain("made_again");
+    let mut job = items.healed(&[]);
+    let again = |id| {
+        format!("DROP PUBLICATION PUB ; {UPDATE}; DELETE FROM items WHERE id = {id}; {PUBLISH}")
+    };
+    items.follow(&mut job, &[(&again(1), "was read again"), (UPDATE, "")]);
+    drop(job);
+    items.run(&again(2));
+    items.follow(&mut items.healed(&[]), &[(UPDATE, "")]);
+}
+
+#[test]
+fn a_job_begins_to_keep_rows_later_while_they_change() {
+    let items = Items::published("adopted", "", COLUMNS);
+    items.fill(6_000);
+    drop(items.healed(&[]));
+    items.while_writing(super::spark::WRITES, || {
+        items.with_history(&["--keep"]).wait_for_err("has its rows kept from now on");
+        let mut job = items.with_history(&["--keep", "--again=1"]);
+        job.wait_for_err("was read again: 0 inserted, 0 updated, 0 deleted");
+        job.interrupt();
+        let _ = job.wait();
+    });
+    let mut job = items.healed(&["--keep"]);
+    let default = format!("ALTER TABLE items REPLICA IDENTITY DEFAULT; {UPDATE}");
+    items.follow(&mut job, &[(&default, ""), ("TRUNCATE items", "was truncated")]);
+}
+
+#[test]
+fn a_job_keeps_rows_when_the_owner_takes_the_full_identity_back() {
+    const DEFAULT: &str = "ALTER TABLE items REPLICA IDENTITY DEFAULT";
+    let items = Items::published("taken_back", "", COLUMNS);
+    items.follow(&mut items.healed(&[]), &[(DEFAULT, "was read again"), (UPDATE, "")]);
+    drop(items);
+    for is_running in [true, false] {
+        let items = Items::published(&format!("taken_back_{is_running}"), "", COLUMNS);
+        items.sql(&format!("UPDATE items SET name = {LARGE}"));
+        let job = Some(items.copied(&[])).filter(|_| is_running);
+        items.sql(&format!("BEGIN; {DEFAULT}; DELETE FROM items WHERE id = 1; {UPDATE}; COMMIT"));
+        let mut job = job.unwrap_or_else(|| items.job(&[]));
+        items.await_equal(&mut job);
+        job.wait_for_err("of their old rows only the key is right");
     }
 }

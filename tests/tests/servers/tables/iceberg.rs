@@ -11,7 +11,7 @@ use gear_tests::services::{BUCKET, Kind, PASSWORD, Services};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::items::{COLUMNS, Items, ROWS};
+use super::items::{COLUMNS, COPY, Items, ROWS};
 use super::spark::WRITES;
 use super::{Shop, TABLES};
 
@@ -26,7 +26,14 @@ struct Click {
     tags: BTreeMap<String, f64>,
     n: u64,
     shop: Option<String>,
+    #[serde(deserialize_with = "time_of_text")]
     at: EventTime,
+}
+
+/// With it, only serializing shows that a field is a time.
+fn time_of_text<'de, D: serde::Deserializer<'de>>(from: D) -> Result<EventTime, D::Error> {
+    let text = serde_json::Value::String(String::deserialize(from)?);
+    EventTime::deserialize(text).map_err(serde::de::Error::custom)
 }
 
 fn click(n: u64) -> Click {
@@ -190,12 +197,12 @@ fn the_example_has_each_change_once_and_the_totals_of_sql_after_kills_and_change
     assert!(!(cluster.logs() + &run(&["app", APP]).ok().out).contains(PASSWORD));
 }
 
-fn items(name: &str) -> Items {
+pub(super) fn items(name: &str) -> Items {
     let table = format!("CREATE TABLE items ({COLUMNS}); CREATE PUBLICATION PUB FOR TABLE items");
     Items::on(Kind::Tables, name, &format!("{table}; {ROWS}"))
 }
 
-fn is_copy(items: &Items, table: &str) -> bool {
+pub(super) fn is_copy(items: &Items, table: &str) -> bool {
     let mut rows = python::<serde_json::Value>(&items.services, &["read", table]);
     rows.sort_by_key(|it| it["id"].as_i64());
     let expected = items.sql("SELECT json_agg(t ORDER BY id) FROM items t");
@@ -251,4 +258,12 @@ fn a_copy_on_a_cluster_has_the_rows_of_postgres_after_kills_and_changes() {
         cluster.wait_for_epochs(app, 10);
     });
     cluster.wait_for("the copy is right", |_| is_copy(&items, "rows.clustered"));
+
+    let _ = room.run(&["stop", "--cluster", &at, "3"]).ok();
+    items.sql("DELETE FROM items WHERE id % 2 = 0");
+    cluster.submit(Path::new(TABLES), 2, &[&job[..], &["--replace-rows"]].concat());
+    cluster.wait_for("the rows are replaced", |_| {
+        items.difference("TABLE items", &format!("TABLE {COPY}")) == "0"
+            && is_copy(&items, "rows.clustered")
+    });
 }

@@ -13,6 +13,12 @@ pub(super) const COLUMNS: &str = "id bigint PRIMARY KEY, name text, user_id bigi
 pub(super) const COPY: &str = r#""items copy""#;
 pub(super) const HISTORY: &str = r#""items history""#;
 pub(super) const ROWS: &str = "INSERT INTO items VALUES (1, 'a', 1), (2, 'b', 2), (3, 'c', 3)";
+pub(super) const PUBLISH: &str =
+    "CREATE PUBLICATION PUB FOR TABLE items WITH (publish_via_partition_root)";
+pub(super) const UPDATE: &str = "UPDATE items SET user_id = user_id + 1";
+/// The options that repair a copy, and how a message names them.
+pub(super) const REPAIR: [&str; 2] = ["--fresh", "--replace-rows"];
+pub(super) const ADVICE: &str = "`--fresh --replace-rows`";
 
 pub(super) struct Items(pub(super) Shop);
 
@@ -38,6 +44,11 @@ impl Items {
              {statements}"
         ));
         items
+    }
+
+    /// With three rows in a table that the source keeps.
+    pub(super) fn plain(name: &str) -> Self {
+        Self::new(name, &format!("CREATE TABLE items ({COLUMNS}); {ROWS}; {PUBLISH}"))
     }
 
     /// With three rows in a published table of these columns.
@@ -75,6 +86,46 @@ impl Items {
     #[track_caller]
     pub(super) fn await_equal(&self, job: &mut Running) {
         self.await_rows(job, "SELECT id::bigint, name::text, user_id::bigint FROM items");
+    }
+
+    /// A job that has made the copy equal.
+    #[track_caller]
+    pub(super) fn copied(&self, options: &[&str]) -> Running {
+        let mut job = self.job(options);
+        self.await_equal(&mut job);
+        job
+    }
+
+    /// Adds the rows from 4 to this id.
+    pub(super) fn fill(&self, last: u32) {
+        self.sql(&format!("INSERT INTO items SELECT i, i, i FROM generate_series(4, {last}) i"));
+    }
+
+    /// How many rows of the copy meet a condition.
+    pub(super) fn count(&self, condition: &str) -> u32 {
+        self.sql(&format!("SELECT count(*) FROM {COPY} WHERE {condition}")).parse().unwrap()
+    }
+
+    /// Saves the copy with its marks, as a backup of its database would.
+    pub(super) fn back_up_copy(&self) {
+        self.sql(&format!(
+            "BEGIN ISOLATION LEVEL REPEATABLE READ; CREATE TABLE old_rows AS TABLE {COPY};
+             CREATE TABLE old_marks AS SELECT * FROM gear_marks WHERE target = '{COPY}'::regclass;
+             COMMIT"
+        ));
+    }
+
+    pub(super) fn restore_copy(&self) {
+        self.sql(&format!(
+            "BEGIN; SET session_replication_role = replica; LOCK gear_marks; DELETE FROM {COPY};
+             DELETE FROM gear_marks WHERE target = '{COPY}'::regclass;
+             INSERT INTO {COPY} TABLE old_rows; INSERT INTO gear_marks TABLE old_marks; COMMIT"
+        ));
+    }
+
+    /// Runs a command in the folder of the job.
+    pub(super) fn shell(&self, command: &str) {
+        assert!(self.client("sh").args(["-c", command]).status().unwrap().success());
     }
 
     /// True if a job that adds new rows and takes old ones away has the count and sum of a table.

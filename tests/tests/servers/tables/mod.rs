@@ -4,11 +4,15 @@
 
 mod administrator;
 mod copies;
+mod guest;
 mod healing;
 mod iceberg;
 mod items;
+mod keys;
 mod migrations;
 mod postgres;
+mod repairs;
+mod schedule;
 mod spark;
 
 use std::io::Write as _;

@@ -1,7 +1,7 @@
 //! The sinks and the source of PostgreSQL.
 
 use gear_node::prelude::postgres::Change;
-use gear_node::prelude::{Record, kit};
+use gear_node::prelude::{EventTime, Record, kit};
 use gear_tests::process::{Dice, Running};
 use gear_tests::services::{Kind, PASSWORD};
 
@@ -418,4 +418,24 @@ fn a_capture_confirms_nothing_and_leaves_the_slot_to_a_running_job() {
     let _ = shop.start(&["--capture=running"]).wait().refused(&["cannot be read again", "slot"]);
     shop.sql(&format!("UPDATE {TABLE} SET n = 2"));
     shop.await_copy(&mut job);
+}
+
+#[test]
+fn a_time_with_its_own_deserializer_is_a_time() {
+    #[derive(Clone, Debug, serde::Deserialize, serde::Serialize, Record)]
+    struct Timed {
+        #[serde(deserialize_with = "from_seconds")]
+        at: EventTime,
+    }
+    fn from_seconds<'de, D: serde::Deserializer<'de>>(from: D) -> Result<EventTime, D::Error> {
+        serde::Deserialize::deserialize(from).map(EventTime::from_seconds)
+    }
+    let shop = Shop::new(Kind::Postgres, TABLES, "timed");
+    shop.sql("CREATE TABLE written (at timestamptz)");
+    let seconds = "SELECT extract(epoch FROM at)::bigint FROM written";
+    kit::check_sink(
+        || shop.database().append::<Timed>("written").into_writer().unwrap(),
+        |n| Timed { at: EventTime::from_seconds(n as i64) },
+        async || shop.sql(seconds).lines().map(|it| it.parse().unwrap()).collect(),
+    );
 }

@@ -66,6 +66,17 @@ const MAINTENANCE: [&str; 7] = [
     "CALL system.expire_snapshots('rows.beside', TIMESTAMP '2999-01-01 00:00:00')",
 ];
 
+/// The table gets them one after the other, so it has files of several specs. Updates move rows.
+/// The partition of null comes last: Spark's rewrite of delete files mistakes it for that of the
+/// first spec.
+const PARTITIONS: [&str; 5] = [
+    "ADD PARTITION FIELD bucket(3, user_id) AS part",
+    "ADD PARTITION FIELD truncate(3000, id)",
+    "DROP PARTITION FIELD part",
+    "ADD PARTITION FIELD user_id",
+    "ADD PARTITION FIELD truncate(1, name)",
+];
+
 #[test]
 fn a_copy_has_the_rows_of_postgres_after_kills_and_the_maintenance_of_spark() {
     let table = format!(
@@ -85,7 +96,10 @@ fn a_copy_has_the_rows_of_postgres_after_kills_and_the_maintenance_of_spark() {
     );
     let doubles = "SELECT id FROM rows.beside WHERE id > 0 GROUP BY id HAVING count(*) > 1";
     items.while_writing(WRITES, || {
-        for statement in MAINTENANCE {
+        for (round, statement) in MAINTENANCE.into_iter().enumerate() {
+            if let Some(change) = round.checked_sub(1).and_then(|it| PARTITIONS.get(it)) {
+                spark.sql(&format!("ALTER TABLE rows.beside {change}"));
+            }
             let mut job = start(1 + dice.below(3));
             for _ in 0..2 + dice.below(3) {
                 let before = spark.sql("TABLE rows.beside.refs");
@@ -117,6 +131,18 @@ fn a_copy_has_the_rows_of_postgres_after_kills_and_the_maintenance_of_spark() {
     let mut found = python::<Value>(&items.services, &["read", "rows.beside"]);
     found.sort_by_key(|it| it["id"].as_i64());
     assert!(found == expected && !job.err().contains("not compacted"), "{}", job.err());
+
+    drop(job);
+    let mut job = items.job_with_lake(items.services.catalog_url(), &["--expire=1"]);
+    let snapshots = "SELECT snapshot_id FROM rows.beside.snapshots";
+    let old = spark.sql(snapshots);
+    let have_expired = || {
+        items.sql("UPDATE items SET name = name WHERE id % 100 = 2");
+        spark.sql(snapshots).iter().all(|it| !old.contains(it))
+    };
+    assert!(job.wait_until(have_expired) && !job.err().contains("expir"), "{}", job.err());
+    drop(job);
+    assert!(spark.sql("TABLE rows.beside ORDER BY id") == expected);
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize, Record)]

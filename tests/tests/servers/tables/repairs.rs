@@ -1,0 +1,132 @@
+//! Targets and sources that are not as the job has left them, and `--replace-rows`.
+
+use serde_json::Value;
+
+use super::iceberg::{self, is_copy, python};
+use super::items::{ADVICE, COLUMNS, COPY, Items, REPAIR, UPDATE};
+
+const CHANGES: &str = "DELETE FROM items WHERE id = 2; INSERT INTO items VALUES (0, 'new', 0)";
+
+#[test]
+fn a_restored_copy_stops_the_job_and_keeps_its_rows_during_an_interrupted_repair() {
+    let items = Items::plain("restored_copy");
+    items.fill(6_000);
+    let mut job = items.copied(&[]);
+    items.back_up_copy();
+    items.sql(CHANGES);
+    items.await_equal(&mut job);
+    items.restore_copy();
+    items.sql(UPDATE);
+    let _ = job.wait().refused(&["has lost rows", ADVICE]);
+    let _ = items.job(&[]).wait().refused(&["has lost rows", ADVICE]);
+
+    let mut job = items.job(&[&REPAIR[..], &["--cost=2000", "--parallelism=3"]].concat());
+    assert!(job.wait_until(|| items.count("user_id > id") > 0), "{}", job.err());
+    drop(job);
+    assert_eq!(items.count("id > 0"), 6_000);
+    items.sql("DELETE FROM items WHERE id IN (1, 5999)");
+    let _ = items.job(&[]).wait().refused(&["with --replace-rows, and without --fresh"]);
+    drop(items.copied(&["--replace-rows", "--parallelism=2"]));
+    assert_eq!(items.sql("SELECT count(*) FROM pg_class WHERE relname ~ '^gear_stale'"), "0");
+
+    // With state, the option replaces nothing, and the owner's own changes are allowed.
+    items.sql(&format!("TRUNCATE {COPY}; INSERT INTO {COPY} VALUES (-1); {UPDATE}"));
+    let mut job = items.job(&["--replace-rows"]);
+    items.await_rows(&mut job, "TABLE items UNION ALL SELECT -1, NULL, NULL");
+    assert!(!job.err().contains("WARN"), "{}", job.err());
+    drop(job);
+    items.sql("DELETE FROM items");
+    drop(items.copied(&REPAIR));
+}
+
+#[test]
+fn a_copy_that_was_made_again_or_is_another_one_is_noticed_without_a_change() {
+    let items = Items::plain("recreated");
+    let job = items.copied(&[]);
+    job.interrupt();
+    let _ = job.wait();
+    let create = format!("CREATE TABLE {COPY} ({COLUMNS})");
+    items.sql(&format!("DROP TABLE {COPY}; {create}"));
+    let _ = items.job(&[]).wait().refused(&["dropped and created again", ADVICE]);
+    let job = items.copied(&REPAIR);
+    job.interrupt();
+    let _ = job.wait();
+    items.sql(&format!("CREATE DATABASE elsewhere;\n\\c elsewhere\n{create}"));
+    let target = items.services.postgres_url("elsewhere");
+    items.job(&["--target", &target]).wait_for_err("it gets only later changes");
+}
+
+#[test]
+fn a_job_that_goes_back_to_older_state_says_that_its_copies_are_ahead() {
+    let items = iceberg::items("older");
+    let start = |options: &[&str]| items.job_with_lake(items.services.catalog_url(), options);
+    let copy = |options: &[&str]| {
+        let mut job = start(options);
+        items.await_equal(&mut job);
+        assert!(job.wait_until(|| is_copy(&items, "rows.older")), "{}", job.err());
+    };
+    copy(&[]);
+    items.shell("cp -a gear-state older");
+    items.sql(CHANGES);
+    copy(&[]);
+    items.sql("DELETE FROM items WHERE id = 0");
+    items.shell("rm -r gear-state && mv older gear-state");
+    let mut job = start(&["--again=1"]);
+    let said = job.err_file();
+    let is_ahead = |table: &str| {
+        let said = std::fs::read_to_string(&said).unwrap();
+        said.lines().any(|line| [table, "is ahead", ADVICE].iter().all(|it| line.contains(it)))
+    };
+    assert!(job.wait_until(|| is_ahead("items copy") && is_ahead("rows.older")), "{}", job.err());
+    drop(job);
+    copy(&REPAIR);
+}
+
+#[test]
+fn a_rollback_in_iceberg_stops_the_job_and_readers_see_the_repair_at_once() {
+    let items = iceberg::items("rolled");
+    items.fill(6_000);
+    let start = |options: &[&str]| items.job_with_lake(items.services.catalog_url(), options);
+    let ask = |action| python::<Value>(&items.services, &[action, "rows.rolled"]);
+    let mut job = start(&[]);
+    for statements in ["", CHANGES] {
+        items.sql(statements);
+        items.await_equal(&mut job);
+        assert!(job.wait_until(|| is_copy(&items, "rows.rolled")), "{}", job.err());
+    }
+    ask("undo");
+    items.sql(UPDATE);
+    let _ = job.wait().refused(&["rows.rolled", "was rolled back", ADVICE]);
+
+    let (before, mut job) = (ask("read"), start(&[&REPAIR[..], &["--cost=5000"]].concat()));
+    assert!(job.wait_until(|| ask("refs").len() == 2), "{}", job.err());
+    drop(job);
+    assert!(ask("read") == before);
+    let mut job = start(&["--replace-rows"]);
+    assert!(job.wait_until(|| ask("refs") == ["main"]), "{}", job.err());
+    assert!(is_copy(&items, "rows.rolled"));
+    items.sql(UPDATE);
+    assert!(job.wait_until(|| is_copy(&items, "rows.rolled")), "{}", job.err());
+}
+
+#[test]
+fn a_source_that_was_restored_with_its_slot_is_noticed_when_its_log_is_long_again() {
+    let items = Items::plain("disk_image");
+    drop(items.copied(&[]));
+    items.while_down("cp -a data backup");
+    items.sql(CHANGES);
+    drop(items.copied(&[]));
+    let rows = items.sql("SELECT json_agg(t) FROM gear_marks t");
+    items.while_down("rm -r data && mv backup data");
+    // The target stands for one on another server, which has lost nothing.
+    items.sql(&format!(
+        "{}; DELETE FROM gear_marks;
+         INSERT INTO gear_marks SELECT * FROM json_populate_recordset(NULL::gear_marks, '{rows}');
+         {UPDATE}; CREATE TABLE long AS SELECT generate_series(1, 100000); SELECT pg_switch_wal()",
+        CHANGES.replace("items", COPY)
+    ));
+    for _ in 0..2 {
+        let _ = items.job(&[]).wait().refused(&["backup that lacks changes", "--replace-rows"]);
+    }
+    drop(items.copied(&["--again=1"]));
+}
