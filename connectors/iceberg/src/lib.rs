@@ -158,8 +158,9 @@ impl Table {
     /// programs, and deletes the files in the table's folders that only they need. Choose more than
     /// the longest query takes. Without this call, the sink deletes nothing.
     ///
-    /// It happens after commits, about ten times in a span. `min-snapshots-to-keep` is honoured,
-    /// and `write.metadata.delete-after-commit.enabled` becomes true unless it is set. If the table
+    /// It happens about ten times in a span, and without commits at most once a minute.
+    /// `min-snapshots-to-keep` is honoured, and
+    /// `write.metadata.delete-after-commit.enabled` becomes true unless it is set. If the table
     /// has a tag, another branch or `gc.enabled=false`, the sink only warns.
     #[must_use]
     pub const fn keep_history(mut self, span: Duration) -> Self {

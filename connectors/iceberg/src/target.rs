@@ -130,7 +130,7 @@ impl Target {
 
     /// Stops if the table has lost a batch. Returns the last stamp of the lineage.
     pub(crate) async fn verify(&self, delivered: LineagePoint) -> Result<u64, Failure> {
-        let session = Session::open(&self.table, false).await?;
+        let session = Session::open(&self.table, true).await?;
         let table = session.load(None).await?;
         let last = LastCommit::of(&table, delivered);
         match last.check(&session, &table).await {
@@ -207,6 +207,15 @@ impl Target {
             self.expire(catalog).await;
         }
         Ok(())
+    }
+
+    /// Deleted rows have to leave the storage also if no commit follows.
+    pub(crate) async fn maintain(&self) {
+        if self.table.history.is_some()
+            && let Ok(session) = Session::open(&self.table, true).await
+        {
+            self.expire(&session).await;
+        }
     }
 
     async fn expire(&self, catalog: &impl Transactions) {

@@ -32,6 +32,10 @@ macro_rules! delegate_to_target {
             self.target.verify(delivered).await
         }
 
+        async fn maintain(&self) {
+            self.target.maintain().await;
+        }
+
         fn place(&self) -> String {
             self.target.place()
         }

@@ -16,7 +16,7 @@ use gear_core::id::{Epoch, Token};
 use gear_core::time::{Duration, Time, WallTime};
 
 use super::batch::{BatchId, Command, Known, Reply};
-use super::lineage::{ExpectedTable, Lineage};
+use super::lineage::{ExpectedTable, Lineage, TableCheck};
 use super::staged::{Delivery, Staged};
 use super::state::{SavedBatch, SinkState, WHAT};
 use crate::faults::{BatchFault, Faults};
@@ -48,6 +48,8 @@ const SEGMENTS_MAX: usize = 1_000;
 const DUE_BATCHES_MAX: u64 = 4;
 /// Small batches may wait until they have this many bytes, or [`SEGMENTS_MAX`] segments.
 const DUE_BYTES_MIN: u64 = 64 * 1_024 * 1_024;
+/// A table that gets no batches is checked this often.
+const IDLE_CHECK: Duration = Duration::from_secs(60);
 
 /// Where batches go, and when they are complete.
 #[derive(Clone, Debug)]
@@ -107,6 +109,10 @@ pub(crate) struct Batches<F> {
     delivery: Option<Delivery>,
     /// The request that checks the server at the start.
     checking: Option<Token>,
+    /// The request that checks a table without batches, which a delivery waits for.
+    idle_check: Option<Token>,
+    /// When the driver has last answered; `None` during a check, and at the last barrier.
+    answered: Option<Time>,
     /// How many batches of earlier starts are still to be delivered before any of this one.
     inherited: usize,
     has_room: bool,
@@ -137,6 +143,8 @@ impl<F: Faults> Batches<F> {
             queue: VecDeque::new(),
             delivery: None,
             checking: None,
+            idle_check: None,
+            answered: None,
             inherited: 0,
             has_room: true,
             has_told_of_memory: false,
@@ -223,6 +231,10 @@ impl<F: Faults> Batches<F> {
     }
 
     fn check_request(&self) -> gear_core::effect::IoRequest {
+        self.request_of(self.is_copy().then(|| TableCheck::Start(self.expected.clone())))
+    }
+
+    fn request_of(&self, check: Option<TableCheck>) -> gear_core::effect::IoRequest {
         let replaces_rows = self.lineage.is_some_and(Lineage::is_replacing);
         let known = Known {
             is_restored: self.is_restored,
@@ -231,9 +243,20 @@ impl<F: Faults> Batches<F> {
         };
         let command =
             Command { batch: None, layout: &self.layout, known, memory: None, link: None };
-        let expected = self.is_copy().then(|| postcard::to_allocvec(&self.expected));
-        let body = expected.map(|it| Blob::from(it.expect("postcard encodes numbers and texts")));
-        command.request(&self.batching.service, body.unwrap_or_default())
+        let body = check.map(|it| postcard::to_allocvec(&it).expect("it has numbers and texts"));
+        command.request(&self.batching.service, body.map(Blob::from).unwrap_or_default())
+    }
+
+    /// Otherwise the loss of a quiet table would only show at its next change.
+    fn check_if_idle(&mut self, cx: &mut SinkContext<'_>) {
+        if let Some(lineage) = self.lineage.filter(|it| !it.is_replacing())
+            && self.queue.is_empty()
+            && self.answered.take_if(|at| *at + IDLE_CHECK <= cx.now).is_some()
+        {
+            let check = TableCheck::Idle(self.is_copy().then_some(lineage.sealed));
+            let token = *self.idle_check.insert(cx.io.reserve_delivery());
+            cx.io.again(token, self.request_of(Some(check)).into(), cx.now);
+        }
     }
 
     /// After scaling, another task may get the newer records of a key. It cannot deliver them
@@ -323,6 +346,7 @@ impl<F: Faults> Batches<F> {
             self.close(cx);
         }
         self.seal(epoch, cx);
+        self.answered.take_if(|_| last);
         let saved = |batch: &Staged| SavedBatch {
             id: batch.id,
             link: batch.link,
@@ -382,6 +406,7 @@ impl<F: Faults> Batches<F> {
                 batch.due = Some((cx.io.reserve_delivery(), cx.now));
             }
         }
+        self.check_if_idle(cx);
         self.deliver_next(cx);
     }
 
@@ -392,6 +417,7 @@ impl<F: Faults> Batches<F> {
         self.has_room = due().map(Staged::bytes).sum::<u64>() <= bytes_max
             && due().map(|batch| batch.segments.len()).sum::<usize>() <= 2 * SEGMENTS_MAX;
         if self.delivery.is_none()
+            && self.idle_check.is_none()
             && let Some(first) = self.queue.front()
             && let Some((token, _)) = first.due
         {
@@ -423,6 +449,9 @@ impl<F: Faults> Batches<F> {
         result: Result<Vec<u8>, IoError>,
         cx: &mut SinkContext<'_>,
     ) -> Result<Answered, String> {
+        if self.idle_check.take_if(|it| *it == token).is_some() {
+            return self.on_idle_check(result, cx);
+        }
         let is_check = self.checking == Some(token);
         let is_delivery = self.queue.front().and_then(|it| it.due).is_some_and(|it| it.0 == token);
         let is_call = is_check || is_delivery && matches!(self.delivery, Some(Delivery::Sent(_)));
@@ -456,12 +485,29 @@ impl<F: Faults> Batches<F> {
         }
         if is_call {
             self.outage.end();
+            self.answered = Some(cx.now);
             let Reply { warnings, output_id } = Reply::decode(&answer);
             warnings.into_iter().for_each(|line| cx.io.warn(line));
             if is_check {
                 self.output_id = output_id;
             }
         }
+        Ok(Answered::Done)
+    }
+
+    fn on_idle_check(
+        &mut self,
+        result: Result<Vec<u8>, IoError>,
+        cx: &mut SinkContext<'_>,
+    ) -> Result<Answered, String> {
+        match result {
+            Ok(answer) => Reply::decode(&answer).warnings.into_iter().for_each(|it| cx.io.warn(it)),
+            // No output waits for the server.
+            Err(error) if error.kind == IoErrorKind::Unavailable => {}
+            Err(error) => return Err(error.to_string()),
+        }
+        self.answered = Some(cx.now);
+        self.deliver_next(cx);
         Ok(Answered::Done)
     }
 

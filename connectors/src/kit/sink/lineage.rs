@@ -68,7 +68,7 @@ pub struct BatchLink {
 /// The end of the lineage of a task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
-    sealed: LineagePoint,
+    pub(super) sealed: LineagePoint,
     /// That of the next batch.
     replacement: Option<Replacement>,
     /// The last batch was of a backlog.
@@ -110,6 +110,14 @@ impl Lineage {
         self.replacement = replacement.filter(|_| is_backlog).and(Some(Replacement::Continues));
         BatchLink { previous, stamp, replacement, is_backlog }
     }
+}
+
+/// The body of a request without a batch.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum TableCheck {
+    Start(ExpectedTable),
+    /// The sink has had nothing to deliver for a while. A copy has to have got this far.
+    Idle(Option<LineagePoint>),
 }
 
 /// What a task that resumes expects of its table.

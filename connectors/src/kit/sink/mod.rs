@@ -24,7 +24,7 @@ use super::{Failure, Refused};
 use crate::faults::{Faults, NoFaults};
 use batch::{Batch, Command, Known, Reply};
 use batches::{Batches, Batching, LineageOptions};
-use lineage::{ExpectedTable, LineagePoint};
+use lineage::{ExpectedTable, TableCheck, LineagePoint};
 use state::SinkState;
 
 /// Default size of a batch, in bytes: less than most servers accept in one request.
@@ -53,6 +53,12 @@ pub trait Writer: Send + Sync + 'static {
     #[doc(hidden)]
     fn verify(&self, delivered: LineagePoint) -> impl Future<Output = Result<u64, Failure>> {
         async move { Ok(delivered.stamp) }
+    }
+
+    /// Called now and then while a writer with a lineage has nothing to deliver.
+    #[doc(hidden)]
+    fn maintain(&self) -> impl Future<Output = ()> {
+        async {}
     }
 
     /// The address of the output, such as a URL and a table. Messages show it, so leave secrets
@@ -405,9 +411,19 @@ impl<W: Writer> Connection for Deliverer<W> {
             if let Some(batch) = &command.batch(body) {
                 return self.writer.deliver(batch).await.map(|()| (None, None));
             }
+            let expected = match postcard::from_bytes(body) {
+                Ok(TableCheck::Idle(delivered)) => {
+                    if let Some(delivered) = delivered {
+                        self.writer.verify(delivered).await?;
+                    }
+                    self.writer.maintain().await;
+                    return Ok((None, None));
+                }
+                Ok(TableCheck::Start(expected)) => expected,
+                // The check of a sink without a lineage has no body.
+                Err(_) => ExpectedTable::default(),
+            };
             let output_id = self.writer.identify(command.known).await?;
-            // The check of a sink without a lineage has no body.
-            let expected: ExpectedTable = postcard::from_bytes(body).unwrap_or_default();
             Ok((output_id, expected.compare(&*self.writer).await?))
         });
         let (output_id, warning) = called.map_err(|failure| failure.into_io_error(&self.name))?;

@@ -81,6 +81,22 @@ fn a_table_that_is_behind_stops_the_job_and_one_that_is_ahead_or_another_one_war
 }
 
 #[test]
+fn a_table_without_changes_is_checked_once_a_minute() {
+    let table = Table::default();
+    let mut task = start(&table.sink(), 0, None);
+    let mut epoch_at = |second: u64, records: &[u64]| {
+        task.now = Time::ZERO + seconds(second);
+        task.epoch(second, records.to_vec());
+    };
+    epoch_at(1, &[1]);
+    epoch_at(70, &[]);
+    epoch_at(80, &[2]);
+    assert_eq!(table.0.lock().unwrap().drain(1..).count(), 1);
+    epoch_at(139, &[]);
+    assert!(complaint(|| epoch_at(141, &[])).contains("has lost rows"));
+}
+
+#[test]
 fn a_replacement_outlasts_restarts_ends_with_the_backlog_and_happens_once() {
     let table = Table::default();
     let mut sink = table.sink().batch_bytes(16).batch_after(seconds(99));
