@@ -1,8 +1,9 @@
 //! A snapshot gives way to a migration, as autovacuum does.
 //!
 //! Its lock only conflicts with statements such as `ALTER TABLE`, but all queries of the
-//! application queue up behind one of those. Under back-pressure the reader stands still, so the
-//! watch ends its session. The next read goes on behind the last key.
+//! application queue up behind one of those. `CREATE INDEX CONCURRENTLY` waits for its transaction.
+//! Under back-pressure the reader stands still, so the watch ends its session. The next read goes
+//! on behind the last key.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -49,19 +50,19 @@ impl SnapshotLock {
         let process @ 1.. = self.process.load(Ordering::Relaxed) else { return Ok(()) };
         // The slot shows that no later session has got the number of the process.
         let sql = format!(
-            "SELECT relation::regclass, pg_terminate_backend({process}) \
+            "SELECT pid, pg_terminate_backend({process}) \
              FROM pg_locks, pg_replication_slots WHERE slot_name = '{}' \
-               AND CASE WHEN locktype = 'relation' AND NOT granted \
+               AND CASE WHEN locktype IN ('relation', 'virtualxid') AND NOT granted \
                  THEN {process} = ANY (pg_blocking_pids(pid)) END LIMIT 1",
             slot_of(process)
         );
         match connection.row(&sql).await {
             Ok(None) => {}
-            Ok(Some([table, _])) => {
+            Ok(Some([waiter, _])) => {
                 self.has_given_way.store(true, Ordering::Relaxed);
                 to.warn(format_args!(
-                    "a statement waits to lock {table}, so the source lets it pass, and then reads \
-                     on behind its last row"
+                    "a migration (process {waiter}) waits for the snapshot, so the source lets it \
+                     pass, and then reads on behind its last row"
                 ));
             }
             // An administrator can withhold these functions.

@@ -9,13 +9,12 @@ fn a_migration_does_not_wait_for_a_snapshot() {
     let items = Items::plain("polite");
     // More than the buffers between the server and the job take.
     items.sql("INSERT INTO items SELECT i, repeat('x', 900), i FROM generate_series(4, 90000) i");
-    let mut job = items.job(&["--cost=2000", "--history"]);
-    assert!(job.wait_until(|| items.count("true") > 0), "{}", job.err());
-    items.sql(&format!(
-        "SET lock_timeout = '10s'; ALTER TABLE items ADD more int; {UPDATE} WHERE id % 99 = 1"
-    ));
-    job.wait_for_err("lets it pass");
-    drop(job);
+    for migration in ["ALTER TABLE items ADD more int", "CREATE INDEX CONCURRENTLY ON items (id)"] {
+        let (before, mut job) = (items.count("true"), items.job(&["--cost=2000", "--history"]));
+        assert!(job.wait_until(|| items.count("true") > before + 1_000), "{}", job.err());
+        items.sql(&format!("SET lock_timeout = '10s'; {migration}; {UPDATE} WHERE id % 999 = 1"));
+        job.wait_for_err("lets it pass");
+    }
     let mut job = items.copied(&["--history"]);
     assert!(job.wait_until(|| items.has_total("items")), "{}", job.err());
 }
