@@ -1,6 +1,6 @@
 //! The transaction that delivers a batch, together with its [marks](super::marks).
 
-use gear_connectors::internal::{BatchLink, Replacement, reason};
+use gear_connectors::internal::{BatchLink, REPAIR, Replacement, reason};
 use gear_connectors::kit::Batch;
 use gear_core::escape::one_line;
 use postgres_protocol::escape::escape_literal;
@@ -36,8 +36,8 @@ const WAITING_BYTES_MAX: usize = 32 * 1_024 * 1_024;
 pub(super) struct DeliveryReport {
     pub(super) rejected: Vec<Rejected>,
     pub(super) warnings: Vec<String>,
-    /// Two keys that are one for the table.
-    pub(super) merged_keys: Option<String>,
+    /// Says that two rows have had one key of the table. The user hears that only once.
+    pub(super) key_warning: Option<String>,
 }
 
 /// A record that went to the table of rejects.
@@ -211,15 +211,34 @@ impl<'a> Delivery<'a> {
         }
         if let Some(sql) = upsert.merged_keys(self.table).filter(|_| self.stale.is_none()) {
             let found = attempt(connection, async |it| upsert.execute(it, &sql, lines).await);
-            report.merged_keys = found.await?.unwrap_or_default().pop().map(|it| it.join(" and "));
+            report.key_warning = found.await?.unwrap_or_default().pop().map(|keys| {
+                format!(
+                    "the keys {} are equal in {}, so one row has replaced the other; if the source \
+                     tells them apart, give the key's columns the type and the collation of the \
+                     source",
+                    reason(keys.join(" and ")),
+                    self.table.sql
+                )
+            });
+        }
+        if let Some(key) = upsert.shared_key(lines) {
+            report.key_warning = Some(format!(
+                "two different rows have had the key ({}) of {} at once, so one of them may be \
+                 lost. Give the source's table a `UNIQUE (..) DEFERRABLE` constraint on that key; \
+                 then {REPAIR}",
+                reason(key),
+                self.table.sql
+            ));
         }
         self.write_in_order(connection, lines, Some(&mut blocked), report).await?;
         let ending = self.stale.as_ref().filter(|_| !self.link.is_backlog);
-        if let Some(stale) = ending {
-            stale.sweep(connection).await?;
-        }
         let records = blocked.into_records();
         let lines = records.concat();
+        if let Some(stale) = ending {
+            // A foreign key would pass on the delete of a row that only waits for its update.
+            upsert.mark(connection, stale, &lines).await?;
+            stale.sweep(connection).await?;
+        }
         let may_wait = self.link.is_backlog && (1..=WAITING_BYTES_MAX).contains(&lines.len());
         if may_wait && waiting.put(connection, self.layout, &lines).await? {
             report.warnings.push(format!(

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use gear_connectors::internal::avro::Plan;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::encode;
-use gear_connectors::internal::{BatchLink, LineagePoint, dropped_columns, reason, versioned};
+use gear_connectors::internal::{BatchLink, LineagePoint, dropped_columns, versioned};
 use gear_connectors::kit::{self, Batch, Failure, KitSink, Refused, Writer};
 use gear_core::api::Record;
 use gear_core::api::sink::{Sink, SinkConnector};
@@ -98,18 +98,10 @@ struct Warnings {
 }
 
 impl Warnings {
-    fn add(&mut self, table: &Table, report: DeliveryReport) {
-        let DeliveryReport { rejected, warnings, merged_keys } = report;
-        if let Some(keys) =
-            merged_keys.filter(|_| !std::mem::replace(&mut self.has_told_of_keys, true))
-        {
-            self.untold.push(format!(
-                "the keys {} are equal in {}, so one row has replaced the other; if the source \
-                 tells them apart, give the key's columns the type and the collation of the source",
-                reason(keys),
-                table.sql
-            ));
-        }
+    fn add(&mut self, report: DeliveryReport) {
+        let DeliveryReport { rejected, warnings, key_warning } = report;
+        self.untold
+            .extend(key_warning.filter(|_| !std::mem::replace(&mut self.has_told_of_keys, true)));
         for warning in warnings {
             if !self.told.contains(&warning) {
                 self.told.push(warning.clone());
@@ -343,7 +335,7 @@ impl<In: Record> Writer for TableWriter<In> {
             let layout = Layout::decode(&self.layout())?;
             let delivery = Delivery::new(&self.database, table, &layout, BatchLink::default())?;
             let warnings = delivery.check(connection).await?;
-            lock(&self.warnings).add(table, DeliveryReport { warnings, ..Default::default() });
+            lock(&self.warnings).add(DeliveryReport { warnings, ..Default::default() });
             Ok(())
         });
         checked.await
@@ -365,7 +357,7 @@ impl<In: Record> Writer for TableWriter<In> {
             let delivery = Delivery::new(&self.database, table, &layout, link)?;
             let mut report = delivery.run(connection, batch, &lines).await?;
             report.warnings.extend(dropped_columns(&dropped, &table.sql));
-            lock(&self.warnings).add(table, report);
+            lock(&self.warnings).add(report);
             Ok(())
         });
         delivered.await

@@ -2,6 +2,8 @@
 //!
 //! A temporary table would add rows to the catalog with each batch, and needs a right of its own.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use gear_connectors::internal::versioned::damaged;
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
@@ -134,6 +136,18 @@ impl Upsert {
         Err(Error::Server { code: DATA_EXCEPTION.into(), constraint: name, text })
     }
 
+    /// Takes the keys of lines out of `stale`, without writing them.
+    pub(super) async fn mark(
+        &self,
+        connection: &mut Connection,
+        stale: &StaleKeys<'_>,
+        lines: &[u8],
+    ) -> Result<()> {
+        let sql =
+            format!("DELETE FROM {} t USING ({}) l WHERE {}", stale.sql, self.lines, self.same_key);
+        self.execute(connection, &sql, lines).await.map(drop)
+    }
+
     pub(super) async fn execute(
         &self,
         connection: &mut Connection,
@@ -172,7 +186,7 @@ impl Upsert {
 
     /// Statements that take the present unique values from the rows of some lines, so that they can
     /// exchange them. The first sets them to null. The second deletes the rows and inserts them
-    /// again, which is left out if a foreign key would pass the delete on.
+    /// again, unless a foreign key would pass the delete on: then it sets placeholders.
     pub(super) async fn exchanges(
         &self,
         connection: &mut Connection,
@@ -182,15 +196,34 @@ impl Upsert {
         let (Self { lines, same_key, .. }, Table { oid, sql: target, .. }) = (self, table);
         let referring = format!("SELECT FROM pg_constraint WHERE confrelid = {oid}");
         let sql = format!(
-            "SELECT attname FROM pg_attribute WHERE attrelid = {oid} AND NOT attnotnull \
-             AND EXISTS (SELECT FROM pg_index WHERE indrelid = {oid} AND indisunique \
-               AND attnum = ANY (indkey)) AND NOT EXISTS ({referring} AND attnum = ANY (confkey))"
+            "SELECT attname, attnotnull, format_type(atttypid, atttypmod) FROM pg_attribute \
+             WHERE attrelid = {oid} AND EXISTS (SELECT FROM pg_index WHERE indrelid = {oid} \
+               AND indisunique AND (attnum = ANY (indkey) OR (indexrelid, attnum) IN ( \
+                 SELECT objid, refobjsubid FROM pg_depend WHERE refobjid = {oid}))) \
+             AND NOT EXISTS ({referring} AND attnum = ANY (confkey))"
         );
-        let nullable = connection.query(&sql).await?.concat();
-        let nulls = nullable.iter().filter(|name| layout.columns.contains(name));
-        let nulls =
-            Vec::from_iter(nulls.map(|name| escape_identifier(name) + " = NULL")).join(", ");
-        let clear = format!("UPDATE {target} t SET {nulls} FROM ({lines}) l WHERE {same_key}");
+        let (mut nulls, mut placeholders) = (Vec::new(), Vec::new());
+        for row in connection.query(&sql).await? {
+            let [name, is_required, kind] = columns(row)?;
+            let is_free =
+                layout.columns.contains(&name) && table.key().iter().all(|it| it.name != name);
+            let Some(column) = table.column(&name).filter(|it| is_free && !it.is_identity) else {
+                continue;
+            };
+            let name = escape_identifier(&name);
+            match (&*is_required, &*column.category, &*kind) {
+                ("f", ..) => nulls.push(format!("{name} = NULL")),
+                (_, "N", _) => placeholders.push(format!("{name} = -1 - t.{name}::numeric")),
+                (_, "S", _) | (.., "uuid") => {
+                    placeholders.push(format!("{name} = gen_random_uuid()::text::{kind}"));
+                }
+                _ => {}
+            }
+        }
+        let update = |sets: &[String]| {
+            let sets = Some(sets.join(", ")).filter(|it| !it.is_empty())?;
+            Some(format!("UPDATE {target} t SET {sets} FROM ({lines}) l WHERE {same_key}"))
+        };
 
         let sql = format!(
             "{referring} AND confdeltype NOT IN ('a', 'r') \
@@ -209,11 +242,37 @@ impl Upsert {
             Vec::from_iter(stored().map(value)).join(", "),
             list("", stored())
         );
-        Ok((!nulls.is_empty())
-            .then_some(clear)
-            .into_iter()
-            .chain((!cascades).then_some(reinsert))
-            .collect())
+        let first = update(&nulls);
+        let second =
+            if cascades { update(&[nulls, placeholders].concat()) } else { Some(reinsert) };
+        Ok(first.into_iter().chain(second).collect())
+    }
+
+    /// A key to which one row has moved before another one has left it, which deletes the first.
+    pub(super) fn shared_key(&self, lines: &[u8]) -> Option<String> {
+        fn key<'a>(indexes: &'a [usize], line: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+            indexes.iter().filter_map(|it| line.split(|byte| *byte == b'\t').nth(*it))
+        }
+        let (mut arrived, mut lost) = (BTreeMap::new(), BTreeSet::new());
+        let (mut rest, key) = (lines.split(|byte| *byte == b'\n'), |line| key(&self.key, line));
+        let mut last_lost = None;
+        while let Some(old) = rest.next().filter(|it| self.mode == Mode::Apply && !it.is_empty()) {
+            // For the last record, the source may repeat the lost row in the next batch.
+            lost.extend(last_lost.take());
+            let new = if old.starts_with(REPLACES) { rest.next()? } else { old };
+            let has_moved = key(old).ne(key(new));
+            if !has_moved && arrived.is_empty() && lost.is_empty() {
+                continue;
+            }
+            let (left, taken) = (Vec::from_iter(key(old)), Vec::from_iter(key(new)));
+            let is_other = arrived.remove(&left).is_some_and(|row| row != old.get(1..));
+            lost.remove(&taken);
+            if has_moved {
+                last_lost = is_other.then_some(left);
+                arrived.insert(taken, new.get(1..));
+            }
+        }
+        lost.first().map(|key| String::from_utf8_lossy(&key.join(&b',')).into_owned())
     }
 
     /// A query for two keys that lines would leave in one row, because only the table finds them

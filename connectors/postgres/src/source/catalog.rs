@@ -103,14 +103,14 @@ impl Catalog {
         Ok(())
     }
 
-    /// If `lower(email)` is unique, so is `email`.
+    /// If `lower(email)` is unique, so is `email`. A job can filter rows as a partial index does.
     async fn read_uniques(&mut self, connection: &mut Connection) -> Result<()> {
         let sql = format!(
             "SELECT array_to_string((indkey::int2[])[0:indnkeyatts - 1] || ARRAY( \
                  SELECT refobjsubid::int2 FROM pg_depend WHERE indexprs IS NOT NULL \
                  AND classid = 'pg_class'::regclass AND objid = indexrelid ORDER BY 1), ' '), \
                indimmediate FROM pg_index \
-             WHERE indrelid = {} AND indisunique AND indpred IS NULL ORDER BY 1, 2",
+             WHERE indrelid = {} AND indisunique ORDER BY 1, 2",
             self.whole.oid
         );
         for row in connection.query(&sql).await? {

@@ -291,7 +291,8 @@ impl<Out: Owned> Changes<Out> {
         // A resync would delete the rows that such a job wants to outlive their source.
         let is_archive = self.ignores_truncate || !publication.sends_all_rows();
         let has_key = table.key_len > 0 && !catalog.has_deferrable_key;
-        has_key && !is_archive && (self.keeps_rows || is_new && table.is_partitioned || !is_full)
+        let needs_them = table.is_partitioned || published.can_exchange_values();
+        has_key && !is_archive && (self.keeps_rows || is_new && needs_them || !is_full)
     }
 
     /// The job gets no deletes for `TRUNCATE`, and does not stop there. The source then keeps no

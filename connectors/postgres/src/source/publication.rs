@@ -204,6 +204,11 @@ impl Published {
         self.catalog.definition(|name| self.is_sent(name) && wanted.field(name, &sent).is_some())
     }
 
+    /// True if two rows can have one unique value between two changes.
+    pub(super) fn can_exchange_values(&self) -> bool {
+        self.uniques().iter().any(|it| it.is_deferrable)
+    }
+
     /// A load between `SET UNLOGGED` and `SET LOGGED` sends nothing, and leaves only a new file.
     pub(super) fn unlogged_load(&self, old: &Definition, new: &Definition) -> Option<Difference> {
         (!self.is_named && old.heap(old.oid) != new.heap(new.oid)).then(|| {
@@ -263,7 +268,7 @@ impl Published {
                 publication.name
             )
         });
-        let can_exchange = !self.is_kept && self.uniques().iter().any(|it| it.is_deferrable);
+        let can_exchange = !self.is_kept && self.can_exchange_values();
         let exchange = can_exchange.then(|| {
             format!(
                 "{table} has a `DEFERRABLE` unique constraint. A copy with that as its key loses a \

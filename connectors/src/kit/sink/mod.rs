@@ -24,7 +24,7 @@ use super::{Failure, Refused};
 use crate::faults::{Faults, NoFaults};
 use batch::{Batch, Command, Known, Reply};
 use batches::{Batches, Batching, LineageOptions};
-use lineage::{ExpectedTable, TableCheck, LineagePoint};
+use lineage::{ExpectedTable, LineagePoint, TableCheck};
 use state::SinkState;
 
 /// Default size of a batch, in bytes: less than most servers accept in one request.

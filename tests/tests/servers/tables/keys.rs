@@ -1,6 +1,6 @@
 //! The source and the sink identify a row in different ways.
 
-use super::items::{COLUMNS, COPY, Items, PUBLISH, ROWS};
+use super::items::{COLUMNS, COPY, Items, PUBLISH, REPAIR, ROWS};
 
 /// Each row gets the name of the next one, and the last row that of the first.
 const ROTATE: &str = "UPDATE items SET name = next FROM (SELECT id AS own,
@@ -40,7 +40,11 @@ fn rotate(items: &Items, options: &[&str]) {
 
 #[test]
 fn rows_exchange_the_values_that_are_the_key_of_the_sink() {
-    rotate(&by_name("other_key", "text"), &["--cost=300"]);
+    for identity in ["default", "full"] {
+        let items = by_name(&format!("other_key_{identity}"), "text");
+        items.sql(&format!("ALTER TABLE items REPLICA IDENTITY {identity}"));
+        rotate(&items, &["--cost=300"]);
+    }
 }
 
 #[test]
@@ -50,6 +54,34 @@ fn rows_exchange_the_values_of_a_second_unique_index_of_the_sink() {
         rotate(&items, &["--cost=1000"]);
         assert_eq!(items.sql("SELECT count(*) FROM gear_waiting"), "0");
     }
+}
+
+#[test]
+fn a_repair_does_not_delete_rows_that_have_exchanged_their_unique_values() {
+    let items = named("referred", "ADD UNIQUE (name), ALTER name SET NOT NULL");
+    items.sql(&format!(
+        "INSERT INTO {COPY} TABLE items; CREATE TABLE child AS SELECT id FROM items; {ROTATE};
+         ALTER TABLE child ADD FOREIGN KEY (id) REFERENCES {COPY} ON DELETE CASCADE"
+    ));
+    drop(items.copied(&REPAIR));
+    assert_eq!(items.sql("SELECT count(*) FROM child"), "3");
+}
+
+#[test]
+fn a_partial_index_protects_the_key_of_the_sink_and_without_any_the_job_warns() {
+    let items = by_name("unprotected", "text");
+    items.sql("ALTER TABLE items DROP CONSTRAINT items_name_key");
+    let mut job = items.copied(&[]);
+    // An epoch can end between two of the updates.
+    items.fill(100);
+    items.sql(ROTATE);
+    job.wait_for_err("two different rows have had the key");
+    drop(job);
+    drop(items.copied(&REPAIR));
+    items.with_free_slot("pg_drop_replication_slot(current_database())");
+    items.sql(&format!("{ROTATE}; CREATE UNIQUE INDEX ON items (name) WHERE name IS NOT NULL"));
+    let job = items.copied(&[]);
+    assert!(!job.err().contains("two different rows"), "{}", job.err());
 }
 
 #[test]
