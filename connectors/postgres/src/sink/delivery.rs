@@ -198,6 +198,8 @@ impl<'a> Delivery<'a> {
             self.marks.end_other_lineages(connection, self.link.previous).await?;
             stale.fill(connection).await?;
             earlier.clear();
+        } else if let Some(stale) = &self.stale {
+            stale.check(connection).await?;
         }
         for (mut layout, lines) in earlier {
             if layout == *self.layout {

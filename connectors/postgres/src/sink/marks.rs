@@ -2,6 +2,8 @@
 //! that it has nothing to do, and the last stamp of each lineage, so that a loss is noticed. The
 //! lock on a writer's row orders rivals.
 
+use std::time::UNIX_EPOCH;
+
 use gear_connectors::internal::{LineagePoint, REPAIR};
 use gear_connectors::kit::Batch;
 use postgres_protocol::escape::escape_literal;
@@ -40,8 +42,8 @@ impl<'a> Marks<'a> {
     ) -> Result<u64> {
         let name = delivered.name();
         let found = self.parse(connection.row(&self.select(&name)).await?)?;
-        match self.loss(found, delivered.stamp) {
-            Some(loss) => self.refuse(&loss, &name, found.0.max(delivered.stamp)),
+        match self.loss(connection, found, delivered.stamp).await? {
+            Some(loss) => self.refuse(&loss, delivered.stamp),
             None => Ok(found.0),
         }
     }
@@ -54,16 +56,16 @@ impl<'a> Marks<'a> {
     ) -> Result<Marked> {
         let (writer, next) = (batch.writer(), batch.number());
         let mark = self.exchange(connection, &writer, next, "now()").await?;
-        let (name, expected, found) = match batch.link() {
+        let (expected, found) = match batch.link() {
             Some(link) => {
                 // People delete old marks by their times, and a lineage can be silent for long.
                 let name = link.previous.name();
                 let found = self.exchange(connection, &name, link.stamp, "'infinity'").await?;
-                (name, link.previous.stamp, found)
+                (link.previous.stamp, found)
             }
-            None => (writer, next - 1, mark),
+            None => (next - 1, mark),
         };
-        match self.loss(found, expected) {
+        match self.loss(connection, found, expected).await? {
             None if mark.0 >= next => Ok(Marked::Repeat),
             None => Ok(Marked::New { warning: None }),
             // The owner of a log may rotate its table while the job is stopped.
@@ -71,7 +73,7 @@ impl<'a> Marks<'a> {
                 let warning = format!("{loss}; the sink appends only later rows");
                 Ok(Marked::New { warning: Some(warning) })
             }
-            Some(loss) => self.refuse(&loss, &name, found.0.max(expected)),
+            Some(loss) => self.refuse(&loss, expected),
         }
     }
 
@@ -121,24 +123,40 @@ impl<'a> Marks<'a> {
         self.parse(connection.row(&sql).await?)
     }
 
-    fn loss(&self, (value, oid): (u64, u32), expected: u64) -> Option<String> {
+    /// The name of the mark by which a person accepts the loss of all batches up to a stamp.
+    fn accepted(&self) -> String {
+        format!("lineage-accepted-{}", self.table.oid)
+    }
+
+    async fn loss(
+        &self,
+        connection: &mut Connection,
+        (value, oid): (u64, u32),
+        expected: u64,
+    ) -> Result<Option<String>> {
         let (table, marks) = (&self.table.sql, &self.sql);
-        if oid != self.table.oid {
-            return Some(format!(
+        let loss = if oid != self.table.oid {
+            format!(
                 "the table {table} was dropped and created again, or another one has got its name, \
                  so it may lack earlier rows"
-            ));
-        }
-        (value < expected).then(|| {
+            )
+        } else if value < expected {
             format!(
                 "the table {table} has lost rows that the job had committed: its database was \
                  restored or has failed over, another job has replaced them, or {marks} was changed"
             )
-        })
+        } else {
+            return Ok(None);
+        };
+        let (accepted, _) = self.parse(connection.row(&self.select(&self.accepted())).await?)?;
+        Ok((accepted <= expected).then_some(loss))
     }
 
-    fn refuse<T>(&self, loss: &str, name: &str, value: u64) -> Result<T> {
-        let (marks, oid, writer) = (&self.sql, self.table.oid, escape_literal(name));
+    fn refuse<T>(&self, loss: &str, expected: u64) -> Result<T> {
+        let (marks, oid, writer) = (&self.sql, self.table.oid, escape_literal(&self.accepted()));
+        // One statement has to do for all tasks, whose stamps are times.
+        let now = UNIX_EPOCH.elapsed().map_or(0, |it| it.as_micros() as u64);
+        let value = now.max(expected + 1);
         let repair = if self.is_copy { REPAIR } else { "start from an older savepoint" };
         stop(format_args!(
             "{loss}. To repair it, {repair}. To go on without those rows, run `INSERT INTO {marks} \

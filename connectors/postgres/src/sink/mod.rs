@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 use gear_connectors::internal::avro::Plan;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::encode;
-use gear_connectors::internal::{BatchLink, LineagePoint, dropped_columns, versioned};
-use gear_connectors::kit::{self, Batch, Failure, KitSink, Refused, Writer};
+use gear_connectors::internal::{BatchLink, LineagePoint, REPAIR, dropped_columns, versioned};
+use gear_connectors::kit::{self, Batch, Failure, KitSink, Known, Refused, Writer};
 use gear_core::api::Record;
 use gear_core::api::sink::{Sink, SinkConnector};
 use gear_core::tally::{Due, Tally};
@@ -330,13 +330,26 @@ impl<In: Record> Writer for TableWriter<In> {
     }
 
     async fn check(&self) -> Result<(), Failure> {
+        self.identify(Known::default()).await.map(drop)
+    }
+
+    async fn identify(&self, known: Known<'_>) -> Result<Option<String>, Failure> {
         let checked = self.call(async |connection, table, rows| {
             rows.check(table)?;
             let layout = Layout::decode(&self.layout())?;
             let delivery = Delivery::new(&self.database, table, &layout, BatchLink::default())?;
-            let warnings = delivery.check(connection).await?;
+            let mut warnings = delivery.check(connection).await?;
+            let is_new = known.is_first_task && !known.is_restored && !known.replaces_rows;
+            let any_row = format!("SELECT 1 FROM {} LIMIT 1", table.sql);
+            if is_new && self.mode == Mode::Apply && !connection.query(&any_row).await?.is_empty() {
+                warnings.push(format!(
+                    "the table {} has rows from before this sink, and keeps those whose keys the \
+                     job does not get; for an exact copy, {REPAIR}",
+                    table.sql
+                ));
+            }
             lock(&self.warnings).add(DeliveryReport { warnings, ..Default::default() });
-            Ok(())
+            Ok(None)
         });
         checked.await
     }

@@ -1,8 +1,11 @@
 //! Replaces the rows of a table by mark and sweep. The table stays the same one, so its views,
 //! rights and foreign keys stay too, and readers find each row that the job has.
 
+use gear_connectors::internal::REPAIR;
+use postgres_protocol::escape::escape_literal;
+
 use crate::connection::Connection;
-use crate::error::Result;
+use crate::error::{Result, stop};
 use crate::table::{Table, list};
 
 /// A table with the keys of the old rows that the first copy has not written yet.
@@ -29,6 +32,15 @@ impl<'a> StaleKeys<'a> {
         );
         let remedy = "--replace-rows needs the right to create a table in this schema";
         connection.query(&sql).await.map(drop).map_err(|it| it.advise_on_right(remedy))
+    }
+
+    /// Stops if the repair was abandoned.
+    pub(super) async fn check(&self, connection: &mut Connection) -> Result<()> {
+        let sql = format!("SELECT 1 WHERE to_regclass({}) IS NULL", escape_literal(&self.sql));
+        if connection.query(&sql).await?.is_empty() {
+            return Ok(());
+        }
+        stop(format_args!("the table {} of the unfinished repair is gone; {REPAIR}", self.sql))
     }
 
     /// Deletes the rows that are still stale.

@@ -93,8 +93,8 @@ pub fn check_sink<W: Writer<In: Owned>>(
     retry(|| {
         writer.identify(Known {
             is_restored: true,
-            replaces_rows: false,
             output_id: output_id.as_deref(),
+            ..Known::default()
         })
     });
     oldest.deliver(&*writer);
@@ -106,7 +106,7 @@ pub fn check_sink<W: Writer<In: Owned>>(
         let last = other.pop();
         other.push(if last == Some('0') { '1' } else { '0' });
         let (writer, known) =
-            (new(), Known { is_restored: true, replaces_rows: false, output_id: Some(&other) });
+            (new(), Known { is_restored: true, output_id: Some(&other), ..Known::default() });
         let is_noticed = unless_stopped(|| writer.identify(known)).is_none()
             || !writer.take_warnings().is_empty();
         assert!(is_noticed, "after a start whose output was replaced, the id `{other}` is ignored");
@@ -138,7 +138,7 @@ pub fn check_changed_sink<W: Writer<In: Owned>>(
     read(&remove_all);
 
     let (writer, later) = (within(&new), RECORDS..2 * RECORDS);
-    let known = Known { is_restored: true, replaces_rows: false, output_id: output_id.as_deref() };
+    let known = Known { is_restored: true, output_id: output_id.as_deref(), ..Known::default() };
     let Some(output_id) = unless_stopped(|| writer.identify(known)) else { return };
     let next = Sealed::next(&mut first_batch(0), &writer, records(later.clone()), output_id);
     for batch in [repeated.batch(), next.batch()] {

@@ -98,6 +98,9 @@ pub struct Known<'a> {
     /// The first copy is to replace the rows that the output has.
     #[doc(hidden)]
     pub replaces_rows: bool,
+    /// Only this task can tell a new sink from one that has got more tasks.
+    #[doc(hidden)]
+    pub is_first_task: bool,
 }
 
 /// What a task asks of the driver.

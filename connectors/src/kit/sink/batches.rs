@@ -239,6 +239,7 @@ impl<F: Faults> Batches<F> {
         let known = Known {
             is_restored: self.is_restored,
             replaces_rows,
+            is_first_task: self.last.index == 0,
             output_id: self.output_id.as_deref(),
         };
         let command =
@@ -435,6 +436,7 @@ impl<F: Faults> Batches<F> {
         let known = Known {
             is_restored: self.is_restored,
             replaces_rows,
+            is_first_task: self.last.index == 0,
             output_id: self.output_id.as_deref(),
         };
         let memory = io.memory().map(|it| it / MEMORY_PARTS);

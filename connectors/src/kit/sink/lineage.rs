@@ -127,11 +127,14 @@ pub(super) struct ExpectedTable {
     lineages: Vec<(LineagePoint, u64)>,
     /// The place of the checkpoint, if the sink has another one now.
     pub(super) moved_from: Option<String>,
+    is_replacing: bool,
 }
 
 impl ExpectedTable {
     /// Adds a saved lineage, with the batches that may not have been delivered.
-    pub(super) fn add(&mut self, Lineage { sealed, .. }: Lineage, waiting: &[Option<BatchLink>]) {
+    pub(super) fn add(&mut self, saved: Lineage, waiting: &[Option<BatchLink>]) {
+        let sealed = saved.sealed;
+        self.is_replacing |= saved.is_replacing();
         let first = waiting.iter().flatten().find(|it| it.previous.lineage == sealed.lineage);
         self.lineages.push((first.map_or(sealed, |it| it.previous), sealed.stamp));
     }
@@ -157,6 +160,11 @@ impl ExpectedTable {
                     ));
                 }
                 Ok(_) => {}
+                Err(failure) if failure.is_final() && self.is_replacing => {
+                    return Err(Failure::stop(format_args!(
+                        "the table lacks what the unfinished repair has written so far; {REPAIR}"
+                    )));
+                }
                 Err(failure) if failure.is_final() && moved.is_some() => return Ok(moved),
                 Err(failure) => return Err(failure),
             }

@@ -103,7 +103,9 @@ fn a_replacement_outlasts_restarts_ends_with_the_backlog_and_happens_once() {
     assert!(sink.replace_rows() && sink.needs_one_task());
     let mut task = start(&sink, 0, None);
     task.io.set_backlog(true);
-    let saved = task.epoch(1, [1, 2]);
+    task.epoch(1, [1, 2]);
+    let (saved, abandoned) = (task.epoch(2, []), Table::default().sink());
+    assert!(complaint(|| drop(start(&abandoned, 5, Some(&saved)))).contains("unfinished repair"));
     let saved = start(&table.sink().batch_bytes(16), 10, Some(&saved)).epoch(2, [3, 4, 5]);
     start(&sink, 20, Some(&saved)).epoch(3, [6, 7]);
     let (begins, continues) = (Some(Replacement::Begins), Some(Replacement::Continues));

@@ -57,6 +57,21 @@ fn a_copy_that_was_made_again_or_is_another_one_is_noticed_without_a_change() {
 }
 
 #[test]
+fn one_statement_accepts_a_loss_and_a_start_without_state_warns_of_old_rows() {
+    let items = Items::plain("accepted");
+    let mut job = items.copied(&[]);
+    for _ in 0..2 {
+        items.sql(&format!("DELETE FROM gear_marks; {UPDATE}"));
+        let said = job.wait().refused(&["has lost rows"]).err;
+        items.sql(said.split('`').find(|it| it.starts_with("INSERT")).unwrap());
+        job = items.copied(&["--parallelism=4"]);
+        assert!(!job.err().contains("has rows from before"), "{}", job.err());
+    }
+    drop(job);
+    items.job(&["--fresh"]).wait_for_err("has rows from before");
+}
+
+#[test]
 fn a_job_that_goes_back_to_older_state_says_that_its_copies_are_ahead() {
     let items = iceberg::items("older");
     let start = |options: &[&str]| items.job_with_lake(items.services.catalog_url(), options);
