@@ -8,9 +8,9 @@ use clap::{Arg, ArgAction, Args as _, Command};
 use serde::{Deserialize, Serialize};
 
 use super::describe::{is_asked, print_answer};
+#[cfg(feature = "server")]
 use crate::cluster::supervisor::ask::{DESCRIBE_TIMEOUT, ask_json};
 use crate::job::options::RuntimeOptions;
-#[cfg(feature = "server")]
 use crate::job::replace_rows;
 
 /// The value of [`DESCRIBE`](super::DESCRIBE) that asks for the outline. Earlier versions describe
