@@ -59,6 +59,10 @@ pub trait SourceConnector: Send + Sync + 'static {
         false
     }
 
+    /// Called first if the job has the option `--replace-rows`.
+    #[doc(hidden)]
+    fn expect_replacement(&self) {}
+
     /// True if it can return to a position. If not, the job cannot be exactly once.
     fn rewinds(&self) -> bool {
         true

@@ -101,6 +101,9 @@ impl<O> App<O> {
         builder.claim(name, None);
         let id = builder.reserve();
         let node = builder.node(name, Vec::new(), String::new(), ModelOp::Source);
+        if builder.replaced_places.is_some() {
+            connector.expect_replacement();
+        }
         if connector.can_read_in_order() {
             let breaks_ties = connector.is_sequential();
             builder.sequential.insert(id, Sequential { node: node.0, breaks_ties, is_kept: false });

@@ -156,6 +156,7 @@ impl Database {
             stream_gap: Mutex::default(),
             is_gap_saved: AtomicBool::new(false),
             has_worked: AtomicBool::new(false),
+            replaces_rows: AtomicBool::new(false),
         }
     }
 }
@@ -220,6 +221,8 @@ pub struct Changes<Out> {
     /// The last position that was released says that the slot is lost.
     is_gap_saved: AtomicBool,
     has_worked: AtomicBool,
+    /// The rows of its snapshots replace those of copies.
+    replaces_rows: AtomicBool,
 }
 
 impl<Out: Owned> Changes<Out> {
@@ -331,6 +334,10 @@ impl<Out: Owned> Reader for Changes<Out> {
 
     fn keeps_state(&self) -> bool {
         true
+    }
+
+    fn expect_replacement(&self) {
+        self.replaces_rows.store(true, Ordering::Relaxed);
     }
 
     fn is_in_snapshot(&self, position: Option<&Position>) -> Option<bool> {

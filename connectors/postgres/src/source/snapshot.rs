@@ -1,10 +1,12 @@
 //! Reads the rows that the tables have.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use gear_connectors::kit::{Output, Reporter};
 use gear_core::api::Owned;
+use gear_core::time::EventTime;
 use tokio::task::AbortHandle;
 
 use super::columns::Sent;
@@ -137,8 +139,24 @@ impl<'a, Out: Owned> TableCopy<'a, Out> {
         let (key_len, buffers) = (published.table.key_len, &mut Buffers::default());
         connection.begin_copy(&self.sql).await?;
         let (mut lines, mut has_more) = (Vec::new(), true);
+        let counts_misfits = server.changes.replaces_rows.load(Ordering::Relaxed);
+        let (mut rows, mut misfits, mut example) = (0, 0, String::new());
         while has_more {
             has_more = receive(connection, &mut lines).await?;
+            if counts_misfits {
+                rows += lines.len();
+                for reason in lines.iter().filter_map(|line| self.misfit(line)) {
+                    (misfits, example) = (misfits + 1, reason);
+                }
+            }
+            if !has_more && 2 * misfits > rows {
+                return stop(format_args!(
+                    "{misfits} of {rows} rows of `{}` do not fit the job's type ({example}), so \
+                     --replace-rows would delete them from its copies; change the type, and start \
+                     with `--fresh --replace-rows` again",
+                    wanted.name
+                ));
+            }
             for bytes in &lines {
                 let line = text(bytes)?;
                 if let Some(names) = &self.names {
@@ -163,6 +181,17 @@ impl<'a, Out: Owned> TableCopy<'a, Out> {
             server.check_watch()?;
         }
         Ok(())
+    }
+
+    /// Why a line does not fit the job's type, if it does not.
+    fn misfit(&self, line: &[u8]) -> Option<String> {
+        let line = text(line).ok()?;
+        let line = if self.names.is_some() { line.split_once('\t')?.1 } else { line };
+        let values = &copy::values(line, self.columns.len());
+        let row = Row { columns: &self.columns, values };
+        // The job's function must not see a row twice, and is not called for one that fails.
+        (self.wanted.misfit)(row)?;
+        (self.wanted.decode)(Change::Insert(row), EventTime(self.at)).err()
     }
 
     async fn push_equal_rows(

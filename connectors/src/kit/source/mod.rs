@@ -64,6 +64,10 @@ pub trait Reader: Send + Sync + Sized + 'static {
         None
     }
 
+    /// Called first if the job has the option `--replace-rows`.
+    #[doc(hidden)]
+    fn expect_replacement(&self) {}
+
     /// True if it keeps values by key with [`Output::set_state`]. It must have one partition.
     #[doc(hidden)]
     fn keeps_state(&self) -> bool {
@@ -122,6 +126,10 @@ impl<R: Reader> SourceConnector for KitSource<R> {
 
     fn needs_server(&self) -> bool {
         self.0.needs_server()
+    }
+
+    fn expect_replacement(&self) {
+        self.0.expect_replacement();
     }
 
     fn has_event_time(&self) -> bool {

@@ -72,6 +72,17 @@ fn one_statement_accepts_a_loss_and_a_start_without_state_warns_of_old_rows() {
 }
 
 #[test]
+fn a_repair_does_not_empty_a_copy_because_the_rows_do_not_fit() {
+    let items = Items::plain("spoiled_repair");
+    drop(items.copied(&[]));
+    items.sql("ALTER TABLE items ALTER user_id TYPE numeric USING user_id + 0.5");
+    for options in [&REPAIR, &REPAIR[1..]] {
+        let _ = items.job(options).wait().refused(&["3 of 3 rows of `items`", "user_id", ADVICE]);
+        assert_eq!(items.count("true"), 3);
+    }
+}
+
+#[test]
 fn a_job_that_goes_back_to_older_state_says_that_its_copies_are_ahead() {
     let items = iceberg::items("older");
     let start = |options: &[&str]| items.job_with_lake(items.services.catalog_url(), options);
