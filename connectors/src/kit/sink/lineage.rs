@@ -14,8 +14,8 @@ use super::Writer;
 use crate::kit::Failure;
 
 /// The one step that makes a copy right again.
-pub const REPAIR: &str = "start the job with `--fresh --replace-rows` (on a cluster, as a new app \
-    with `--replace-rows`), which leaves exactly the job's rows in the tables that it upserts";
+pub const REPAIR: &str = "start the job with `--fresh --replace-rows`, which leaves exactly the \
+    job's rows in the tables that it upserts";
 
 /// A point in a lineage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

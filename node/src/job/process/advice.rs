@@ -4,6 +4,11 @@
 const FRESH: &str = "--fresh";
 /// How an app of a cluster starts over.
 const SUBMIT: &str = "a new `gear-node submit`";
+/// The repair of a copy, and the same on a cluster, where an app that fails cannot be stopped.
+const REPAIR: [&str; 2] = [
+    "`--fresh --replace-rows`",
+    "`gear-node kill` and a new `gear-node submit` that gives it `--replace-rows`",
+];
 /// With these words, app masters explain the option, which is then no longer named.
 const EXPLAINED: &str = "; instead of `--fresh`, submit it again";
 
@@ -13,7 +18,8 @@ pub(crate) fn for_cluster(text: &mut String) {
     if !text.contains(FRESH) {
         return;
     }
-    let plain = text.replace(EXPLAINED, "").replace("`--fresh`", FRESH);
+    let plain =
+        text.replace(EXPLAINED, "").replace(REPAIR[0], REPAIR[1]).replace("`--fresh`", FRESH);
     let mut parts = plain.split(FRESH);
     *text = parts.next().unwrap_or_default().to_owned();
     for behind in parts {
@@ -45,6 +51,7 @@ mod tests {
             worded("discard it with `--fresh`. Or update; instead of `--fresh`, submit it again"),
             "discard it with a new `gear-node submit`. Or update"
         );
+        assert!(worded(gear_connectors::internal::REPAIR).contains(REPAIR[1]));
         assert_eq!(worded("unknown option --fresh-data"), "unknown option --fresh-data");
     }
 }

@@ -37,9 +37,9 @@ const SLOT_BYTES_MAX: usize = 63;
 const REPLICATION_SETTINGS: &str = "SET idle_in_transaction_session_timeout = 0; \
     SET row_security = off; SET lock_timeout = '60s'; SET wal_sender_timeout = '20s'";
 /// The remedy if changes are missing.
-pub(super) const BEGIN_AGAIN: &str = "to begin with a new snapshot, start the job with `--fresh` \
-    (on a cluster, as a new app). If it upserts into tables, add `--replace-rows`, which leaves \
-    exactly its rows there";
+pub(super) const BEGIN_AGAIN: &str = "to begin with a new snapshot, start the job with \
+    `--fresh`. If it upserts into tables, add `--replace-rows`, which leaves exactly its rows \
+    there";
 const NEEDS_LOGICAL: &str = "ALTER SYSTEM SET wal_level = logical /* and restart the server. On \
     RDS, set rds.logical_replication to 1 in the parameter group instead */";
 const NEEDS_REPLICATION: &str = "run `ALTER ROLE .. REPLICATION` for the job's user, or on RDS \
