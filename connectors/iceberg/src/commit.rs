@@ -74,6 +74,11 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
+    /// Such a commit repairs a table, so it must not depend on the table's files.
+    pub(crate) fn removes_all_rows(&self) -> bool {
+        self.replacement() == Some(Replacement::Begins)
+    }
+
     const PREFIX: &str = "gear.";
 
     fn property(&self) -> String {
@@ -184,7 +189,11 @@ pub(crate) async fn commit(
             return Ok(false);
         }
         let (id, sequence) = ((random() >> 1).cast_signed(), table.last_sequence_number + 1);
-        let attempt = Attempt { manifests: manifests(&table).await?, table, id, sequence };
+        let manifests = match manifests(&table).await {
+            Err(_) if mark.is_some_and(Mark::removes_all_rows) => Vec::new(),
+            read => read?,
+        };
+        let attempt = Attempt { manifests, table, id, sequence };
         let Some(proposal) = propose(&attempt).await? else { return Ok(false) };
         match catalog.commit(&change(&attempt, &proposal, mark).await?).await {
             Ok(true) => return Ok(true),
@@ -210,7 +219,7 @@ pub(crate) async fn manifests(table: &Metadata) -> Result<Vec<Listed>, Failure> 
     list.map_err(|reason| Failure::stop(format_args!("{url}: {reason}")))
 }
 
-fn summary(table: &Metadata, proposal: &Proposal) -> BTreeMap<String, String> {
+fn summary(table: &Metadata, proposal: &Proposal, mark: Option<&Mark>) -> BTreeMap<String, String> {
     let Proposal { operation, added, removed, .. } = *proposal;
     let mut summary = BTreeMap::from([("operation".to_owned(), operation.to_owned())]);
     for (what, gone, more, fewer) in [
@@ -226,6 +235,7 @@ fn summary(table: &Metadata, proposal: &Proposal) -> BTreeMap<String, String> {
         let name = format!("total-{what}");
         let before =
             table.present().map_or(Some(0), |it| it.summary.get(&name)?.parse::<i64>().ok());
+        let before = if mark.is_some_and(Mark::removes_all_rows) { Some(fewer) } else { before };
         summary.extend(before.map(|it| (name, it.saturating_add(more - fewer).to_string())));
     }
     summary
@@ -254,7 +264,7 @@ async fn change(
         "sequence-number": sequence,
         "timestamp-ms": now_ms().max(table.last_updated_ms),
         "manifest-list": url,
-        "summary": summary(table, proposal),
+        "summary": summary(table, proposal, mark),
         "schema-id": table.current_schema_id,
     });
     if parent.is_some() {

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use gear_connectors::internal::REPAIR;
 use gear_connectors::internal::durable::{self, SHARED_FOLDER};
 use gear_connectors::internal::objects;
 use gear_connectors::kit::Failure;
@@ -50,21 +51,41 @@ pub(crate) async fn create(url: String, bytes: Vec<u8>) -> Result<(), Failure> {
     }
 }
 
+/// An expiry may just have deleted a file, which the next try then does not need.
+fn unread(failure: Failure, is_missing: bool) -> Failure {
+    if !is_missing {
+        return failure;
+    }
+    Failure::again(format_args!(
+        "{failure}; if the table has lost this file, restore it, or {REPAIR}"
+    ))
+}
+
+fn unread_object(error: IoError) -> Failure {
+    let is_missing = error.kind == IoErrorKind::NotFound;
+    unread(failure(error), is_missing)
+}
+
+fn unread_file(url: &str, error: std::io::Error) -> Failure {
+    let is_missing = error.kind() == std::io::ErrorKind::NotFound;
+    unread(on(url)(error), is_missing)
+}
+
 pub(crate) async fn read(url: &str) -> Result<Vec<u8>, Failure> {
     match place(url)? {
-        Place::Object(url) => objects::read(&url).await.map_err(failure),
-        Place::File(path) => fs::read(path).map_err(on(url)),
+        Place::Object(url) => objects::read(&url).await.map_err(unread_object),
+        Place::File(path) => fs::read(path).map_err(|error| unread_file(url, error)),
     }
 }
 
 pub(crate) async fn read_range(url: &str, range: Range<u64>) -> Result<Vec<u8>, Failure> {
     match place(url)? {
-        Place::Object(url) => objects::read_range(&url, range).await.map_err(failure),
+        Place::Object(url) => objects::read_range(&url, range).await.map_err(unread_object),
         Place::File(path) => {
             let mut bytes = vec![0; (range.end - range.start) as usize];
             let read =
                 fs::File::open(path).and_then(|it| it.read_exact_at(&mut bytes, range.start));
-            read.map(|()| bytes).map_err(on(url))
+            read.map(|()| bytes).map_err(|error| unread_file(url, error))
         }
     }
 }

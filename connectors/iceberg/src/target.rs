@@ -115,10 +115,12 @@ impl Target {
         }
         Key::new(&table, &files.typed, &key).map_err(Failure::stop)?;
         let mut listing = Listing::default();
-        listing.update(&super::commit::manifests(&table).await?).await?;
+        if !known.replaces_rows {
+            listing.update(&super::commit::manifests(&table).await?).await?;
+        }
         self.warn_of_omitted_columns(&files);
         let (memory, name) = (&mut *self.memory(), &self.table.name);
-        if uuid.is_none() && listing.has_rows() && !known.replaces_rows {
+        if uuid.is_none() && listing.has_rows() {
             memory.warnings.push(format!(
                 "the table `{name}` has rows from before this job, and keeps those whose keys the \
                  job does not get; for an exact copy, {REPAIR}"

@@ -19,8 +19,8 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use gear_connectors::internal::REPAIR;
 use gear_connectors::internal::avro::Typed;
-use gear_connectors::internal::{REPAIR, Replacement};
 use gear_connectors::kit::Failure;
 
 pub(crate) use self::compaction::compact;
@@ -78,12 +78,17 @@ pub(crate) async fn upsert(
         Lookup { delivery, key, changes, filter: OnceCell::new(), done: RefCell::default() };
     let propose = async |attempt: &Attempt| {
         check_history(catalog, &attempt.table, mark).await?;
-        listing.update(&attempt.manifests).await?;
-        if mark.replacement() == Some(Replacement::Begins) {
+        let updated = listing.update(&attempt.manifests).await;
+        if mark.removes_all_rows() {
+            // Files that the new snapshot does not name are removed too, only without a record.
+            if updated.is_err() {
+                *listing = Listing::default();
+            }
             let removed = listing.entries().map(|it| it.data_file.file_path.clone()).collect();
             let edit = Edit { added: new.clone(), removed };
             return listing.propose(attempt, &edit, edit.operation()).await.map(Some);
         }
+        updated?;
         let (snapshot, names) = (listing.snapshot(), attempt.table.name_mapping());
         // The positions of shared delete files move to those of their data files.
         let mut shared = deletes::read_shared(&snapshot).await?;

@@ -67,6 +67,22 @@ fn a_catalog_that_was_restored_stops_the_job() {
 }
 
 #[test]
+fn a_table_that_has_lost_a_file_of_its_metadata_is_repaired() {
+    for is_list in [true, false] {
+        let (lake, old) = (Lake::new(&items().target), &mut Lineage::new(1, false));
+        send(&lake, &seal(old, false), &inserts(0..20, "old")).unwrap();
+        let table = lake.metadata();
+        let manifest = &wait(crate::commit::manifests(&table)).unwrap()[0].manifest_path;
+        let lost = if is_list { &table.present().unwrap().manifest_list } else { manifest };
+        wait(crate::storage::delete(lost)).unwrap();
+        assert!(send(&lake, &seal(old, false), &[]).unwrap_err().contains("--replace-rows"));
+        send(&lake, &seal(&mut Lineage::new(2, true), false), &inserts([1], "new")).unwrap();
+        assert_eq!(lake.lines(), [r#"{name: "new", id: 1}"#]);
+        assert_eq!(lake.metadata().present().unwrap().summary["total-records"], "1");
+    }
+}
+
+#[test]
 fn readers_see_all_old_rows_and_then_exactly_the_new_ones() {
     for batches in [0, 1, 7] {
         let (lake, old) = (Lake::new(&items().target), &mut Lineage::new(1, false));
