@@ -9,6 +9,7 @@ meddle TABLE           adds a row with only a time, and expires all older snapsh
 drop TABLE COLUMN      drops a column
 delete TABLE [FILTER]  deletes rows
 undo TABLE             rolls the table back to before its last change of rows
+analyze TABLE          gives the present snapshot a file of statistics
 refs TABLE             prints its branches and tags
 remove TABLE           drops the table
 time TABLE rows|keys   prints the seconds of a scan, or of pyarrow's scan of the column `id`, and the rows
@@ -27,6 +28,7 @@ from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.exceptions import CommitFailedException
 from pyiceberg.table import Table
 from pyiceberg.table.snapshots import Operation, ancestors_of
+from pyiceberg.table.statistics import StatisticsFile
 from pyiceberg.transforms import HourTransform
 
 # Another order and more columns than the sink's type has.
@@ -109,6 +111,10 @@ def main(action: str, name: str, argument: str = "true") -> None:
     elif action == "undo":
         changes = (it for it in ancestors_of(table.current_snapshot(), table.metadata) if it.summary.operation != MOVE)
         table.manage_snapshots().rollback_to_snapshot(next(changes).parent_snapshot_id).commit()
+    elif action == "analyze":
+        sizes = {"file_size_in_bytes": 0, "file_footer_size_in_bytes": 0, "blob_metadata": []}
+        file = StatisticsFile(snapshot_id=table.metadata.current_snapshot_id, statistics_path="unread", **sizes)
+        table.update_statistics().set_statistics(file).commit()
     elif action == "refs":
         print(*map(json.dumps, table.refs()))
     elif action == "remove":

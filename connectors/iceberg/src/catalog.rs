@@ -184,7 +184,11 @@ impl<'a> Session<'a> {
 
 impl Transactions for Session<'_> {
     async fn find(&self) -> Result<Option<Metadata>, Failure> {
-        self.metadata("snapshots=refs").await
+        match self.metadata("snapshots=refs").await {
+            // Apache's catalog refuses this if an older snapshot has statistics.
+            Err(failure) if failure.is_final() => self.find_with_history().await,
+            found => found,
+        }
     }
 
     async fn find_with_history(&self) -> Result<Option<Metadata>, Failure> {

@@ -72,7 +72,9 @@ fn due(table: &Metadata, since_ms: i64) -> Vec<&Snapshot> {
     // An old snapshot was current until its child came.
     let young = table.ancestors().take_while(|it| it.timestamp_ms > since_ms).count();
     let kept = table.ancestors().take(least.max(young + 1)).map(|it| it.snapshot_id);
-    let kept: BTreeSet<_> = kept.collect();
+    // Before a rollback or the end of a repair, it was so for longer.
+    let moves = table.snapshot_log.windows(2).filter(|pair| pair[1].timestamp_ms > since_ms);
+    let kept: BTreeSet<_> = kept.chain(moves.map(|pair| pair[0].snapshot_id)).collect();
     let is_due = |it: &&Snapshot| it.timestamp_ms <= since_ms && !kept.contains(&it.snapshot_id);
     let mut due = Vec::from_iter(table.snapshots.iter().filter(is_due));
     due.sort_by_key(|it| it.sequence_number);

@@ -38,10 +38,20 @@ pub(crate) struct Metadata {
     #[serde(default)]
     pub(crate) snapshots: Vec<Snapshot>,
     #[serde(default)]
+    pub(crate) snapshot_log: Vec<SnapshotLogEntry>,
+    #[serde(default)]
     refs: Value,
     current_snapshot_id: Option<i64>,
     #[serde(skip)]
     pub(crate) branches: Branches,
+}
+
+/// When a snapshot has become the current one.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct SnapshotLogEntry {
+    pub(crate) snapshot_id: i64,
+    pub(crate) timestamp_ms: i64,
 }
 
 #[derive(Debug, Deserialize)]

@@ -92,3 +92,18 @@ fn tagged_shared_and_imported_files_are_not_deleted() {
         lake.set_ref("audit", lake.head());
     }
 }
+
+#[test]
+fn a_snapshot_that_was_current_beside_a_branch_stays_for_the_whole_span() {
+    let (writer, lake) = (items(), Lake::new(&items().target));
+    let ids = [1, 2, 3, 4].map(|id| {
+        deliver(&lake, &writer, &inserts([id], "a"));
+        lake.head()
+    });
+    let log = [0, 3].map(|at| json!({"snapshot-id": ids[at], "timestamp-ms": at + 1}));
+    lake.table.borrow_mut()["snapshot-log"] = json!(log);
+    for (millis, stays) in [(1, true), (0, false)] {
+        keep_millis(&lake, millis);
+        assert_eq!(lake.metadata().snapshot(ids[0]).is_some(), stays);
+    }
+}
