@@ -133,7 +133,18 @@ impl<'a> Delivery<'a> {
             let table = &self.table.sql;
             format!("the foreign key `{key}` links {table} to another copy: {BETWEEN_COPIES}")
         };
-        Ok(keys.iter().map(warning).collect())
+        let sql = format!(
+            "SELECT oid::regclass FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r' \
+             AND (oid = {0} OR {0} IN (SELECT relid FROM pg_partition_ancestors(oid))) LIMIT 1",
+            self.table.oid
+        );
+        let unlogged = connection.row(&sql).await?.map(|[name]| {
+            format!(
+                "the table {name} is unlogged, so a crash of the server empties it, which the job \
+                 cannot tell from a `TRUNCATE`; run `ALTER TABLE {name} SET LOGGED`"
+            )
+        });
+        Ok(keys.iter().map(warning).chain(unlogged).collect())
     }
 
     /// The foreign keys between the table and another one that sinks write, unless they are off.
@@ -239,7 +250,7 @@ impl<'a> Delivery<'a> {
         if let Some(stale) = ending {
             // A foreign key would pass on the delete of a row that only waits for its update.
             upsert.mark(connection, stale, &lines).await?;
-            stale.sweep(connection).await?;
+            report.warnings.extend(stale.sweep(connection).await?);
         }
         let may_wait = self.link.is_backlog && (1..=WAITING_BYTES_MAX).contains(&lines.len());
         if may_wait && waiting.put(connection, self.layout, &lines).await? {

@@ -30,7 +30,8 @@ impl<'a> StaleKeys<'a> {
             "DROP TABLE IF EXISTS {stale}; CREATE TABLE {stale} AS SELECT {key} FROM {target}; \
              ALTER TABLE {stale} ADD PRIMARY KEY ({key}); ANALYZE {stale}"
         );
-        let remedy = "--replace-rows needs the right to create a table in this schema";
+        let remedy = "--replace-rows has to create a table in this schema, and to drop one that an \
+            abandoned repair has left; grant that right, or let the owner drop it";
         connection.query(&sql).await.map(drop).map_err(|it| it.advise_on_right(remedy))
     }
 
@@ -43,17 +44,34 @@ impl<'a> StaleKeys<'a> {
         stop(format_args!("the table {} of the unfinished repair is gone; {REPAIR}", self.sql))
     }
 
-    /// Deletes the rows that are still stale.
-    pub(super) async fn sweep(&self, connection: &mut Connection) -> Result<()> {
-        let (stale, target) = (&self.sql, &self.table.sql);
-        let sql = format!(
-            "DELETE FROM {target} t USING {stale} s WHERE ({}) = ({})",
-            self.key("t."),
-            self.key("s.")
+    /// Deletes the rows that are still stale. Returns a warning if the table keeps some of them.
+    pub(super) async fn sweep(&self, connection: &mut Connection) -> Result<Option<String>> {
+        let (stale, Table { sql: target, oid, .. }) = (&self.sql, self.table);
+        let (own, other) = (self.key("t."), self.key("s."));
+        let is_stale = format!("EXISTS (SELECT FROM {stale} s WHERE ({own}) = ({other}))");
+        // A row that waits for its update can still refer to a stale one.
+        let at_risk = format!(
+            "SELECT count(*) FROM {target} t WHERE NOT {is_stale} AND EXISTS ( \
+               SELECT FROM pg_constraint WHERE conrelid = {oid} AND confrelid = {oid})"
         );
-        connection.query(&sql).await.map(drop).map_err(|error| {
+        let before = connection.query(&at_risk).await?;
+        let deleted = connection.query(&format!("DELETE FROM {target} t WHERE {is_stale}")).await;
+        deleted.map_err(|error| {
             error.advise("--replace-rows has to delete this old row; allow that, and start again")
-        })
+        })?;
+        if connection.query(&at_risk).await? != before {
+            return stop(format_args!(
+                "a foreign key of {target} would pass the delete of old rows on to rows of the \
+                 job; give the database `.as_replica()`, and start the job again"
+            ));
+        }
+        let left = format!("SELECT count(*) FROM {target} t WHERE {is_stale} HAVING count(*) > 0");
+        Ok(connection.row(&left).await?.map(|[count]| {
+            format!(
+                "row security or a trigger has kept {count} of the old rows of {target} from being \
+                 deleted; unless that is intended, allow it, and {REPAIR}"
+            )
+        }))
     }
 
     pub(super) async fn drop_table(&self, connection: &mut Connection) -> Result<()> {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::iceberg::{self, is_copy, python};
-use super::items::{ADVICE, COLUMNS, COPY, Items, REPAIR, UPDATE};
+use super::items::{ADVICE, COLUMNS, COPY, Items, PUBLISH, REPAIR, UPDATE};
 
 const CHANGES: &str = "DELETE FROM items WHERE id = 2; INSERT INTO items VALUES (0, 'new', 0)";
 
@@ -92,6 +92,7 @@ fn a_job_that_goes_back_to_older_state_says_that_its_copies_are_ahead() {
         assert!(job.wait_until(|| is_copy(&items, "rows.older")), "{}", job.err());
     };
     copy(&[]);
+    python::<()>(&items.services, &["analyze", "rows.older"]);
     items.shell("cp -a gear-state older");
     items.sql(CHANGES);
     copy(&[]);
@@ -155,4 +156,36 @@ fn a_source_that_was_restored_with_its_slot_is_noticed_when_its_log_is_long_agai
         let _ = items.job(&[]).wait().refused(&["backup that lacks changes", "--replace-rows"]);
     }
     drop(items.copied(&["--again=1"]));
+}
+
+#[test]
+fn a_source_that_was_restored_from_a_dump_empties_no_copy_without_consent() {
+    let items = Items::plain("dumped");
+    drop(items.copied(&[]));
+    items.run(&format!(
+        "DROP PUBLICATION PUB ; DROP TABLE items; CREATE TABLE items ({COLUMNS});
+         INSERT INTO items VALUES (1); {PUBLISH}"
+    ));
+    let _ = items.job(&[]).wait().refused(&["restore of a dump", "read_again"]);
+    assert_eq!(items.count("true"), 3);
+    drop(items.copied(&["--again=1"]));
+}
+
+#[test]
+fn a_repair_tells_of_a_table_that_deletes_more_or_less_than_its_old_rows() {
+    let items = Items::plain("self_willed");
+    items.sql(&format!(
+        "ALTER TABLE {COPY} SET UNLOGGED;
+         ALTER TABLE {COPY} ADD UNIQUE (name),
+           ADD FOREIGN KEY (user_id) REFERENCES {COPY} ON DELETE CASCADE;
+         INSERT INTO {COPY} VALUES (9, 'b', 9), (2, 'x', 9); UPDATE items SET user_id = 2"
+    ));
+    let _ = items.job(&REPAIR).wait().refused(&["is unlogged", "`.as_replica()`"]);
+    drop(items.copied(&["--replace-rows", "--replica"]));
+    items.sql(&format!(
+        "CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+         CREATE TRIGGER keep BEFORE DELETE ON {COPY} FOR EACH ROW EXECUTE FUNCTION keep();
+         DELETE FROM items WHERE id = 3"
+    ));
+    items.job(&REPAIR).wait_for_err("has kept 1 of the old rows");
 }

@@ -9,7 +9,7 @@ use crate::source::slot::{self, Slot};
 impl Kept {
     /// A resync compares with the kept rows, so it cannot mend a copy that has other ones.
     fn remedy(&self) -> String {
-        match self.tables.is_empty() {
+        match (0..self.tables.len()).all(|index| self.is_adopting(index)) {
             true => BEGIN_AGAIN.to_owned(),
             false => format!(
                 "{BEGIN_AGAIN}. Or, if its targets are as this state has left them: {CONSENT}"
@@ -18,9 +18,18 @@ impl Kept {
     }
 
     /// The cause of the resync from a server with another history.
-    pub(in crate::source) fn gap_of_server(&self, label: Option<&str>) -> Result<&'static str> {
-        let cause = "this is another server, or a standby or backup that lacks changes which the \
-            job has read";
+    pub(in crate::source) fn gap_of_server(
+        &self,
+        is_made_again: bool,
+        label: Option<&str>,
+    ) -> Result<&'static str> {
+        let cause = if is_made_again {
+            "the publication and all tables were made again, as by the restore of a dump, which \
+             may lack changes that the job has read"
+        } else {
+            "this is another server, or a standby or backup that lacks changes which the job has \
+             read"
+        };
         // A read has taken the label before its stream shows the other history.
         if self.is_new_label(label) || self.tables.iter().any(|table| table.has_consent) {
             return Ok(cause);

@@ -46,14 +46,18 @@ impl<Out: Owned> Server<'_, Out> {
                 let is_same =
                     self.has_history(&mut replication, &system, timeline, end, &position).await?;
                 let label = self.changes.label.as_deref();
-                let gap = if is_same && stream_gap != Some(StreamGap::OtherHistory) {
+                let is_made_again = is_same && self.is_made_again(&position);
+                let gap = if is_same
+                    && !is_made_again
+                    && stream_gap != Some(StreamGap::OtherHistory)
+                {
                     let slot = slot::find(&mut self.connection, &self.changes.slot).await?;
                     let keeps_all = self.heals_all_tables(&position);
                     let cause = "the publication was made after changes that the job has not read";
                     let gap = position.kept.gap_of_slot(slot, position.lsn, keeps_all, label)?;
                     gap.or(stream_gap.map(|_| cause.to_owned()))
                 } else {
-                    Some(position.kept.gap_of_server(label)?.to_owned())
+                    Some(position.kept.gap_of_server(is_made_again, label)?.to_owned())
                 };
                 (position, gap)
             }
@@ -83,6 +87,18 @@ impl<Out: Owned> Server<'_, Out> {
         }
         self.standby = (!is_primary).then_some((replication, timeline));
         Ok(position)
+    }
+
+    /// A migration replaces a table or a publication. A dump replaces all of them.
+    fn is_made_again(&self, position: &Position) -> bool {
+        let tables = self.changes.tables.iter().zip(&self.tables);
+        let are_new = tables.filter_map(|(wanted, now)| {
+            let known = position.origin.tables.iter().find(|it| it.name == wanted.name)?;
+            let is_republished =
+                publication_of(&known.membership) != publication_of(&now.membership);
+            Some(is_republished && known.oid != now.table.oid)
+        });
+        are_new.min().unwrap_or(false)
     }
 
     fn heals_all_tables(&self, position: &Position) -> bool {
