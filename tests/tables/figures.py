@@ -1,8 +1,9 @@
 """Measures the connectors of PostgreSQL and Iceberg, each beside its reference.
 
-python3 tests/tables/figures.py target/release/table_figures [ROWS [kept|upserts]]
+python3 tests/tables/figures.py target/release/table_figures [ROWS [kept|upserts|partitions|watch]]
 
-With `kept`, it measures tables whose rows the source keeps, and with `upserts` a copy in Iceberg.
+With `kept`, it measures tables whose rows the source keeps, and with `upserts` a copy in Iceberg. `partitions`
+compares such copies with and without partitions, and `watch` measures what idle tables cost the database.
 """
 
 import os
@@ -183,6 +184,40 @@ def measure_upserts() -> None:
     scan("a.copy", "rows", 3 * ROWS)
 
 
+def measure_partitions() -> None:
+    """Rounds of ten commits to a table of 30 days, in turn with the same table without partitions."""
+    rows, tables = 3 * ROWS, {"a.days": ["--by-day"], "a.whole": []}
+    daily, took = f"--daily={rows // 30}", dict.fromkeys(tables, 0.0)
+    for table, options in tables.items():
+        upsert(table, rows, daily, *options)
+    for seed in range(3):
+        for table, options in tables.items():
+            updates = [f"--among={rows}", f"--seed={seed}", f"--batch-bytes={ROWS * 75 // 10}"]
+            took[table] += upsert(table, ROWS, daily, *updates, *options)[0]
+    report("updates of 30 days", took["a.days"], "without partitions", took["a.whole"], 3 * ROWS)
+    scan("a.days", "rows", rows)
+
+
+def server_seconds() -> float:
+    """The processor time of the server's processes for the sessions of a job."""
+    sql("\\copy (SELECT pid FROM pg_stat_activity WHERE application_name ~ '^gear') TO pids")
+    stats = [Path(f"/proc/{pid}/stat").read_text().split() for pid in Path("pids").read_text().split()]
+    assert stats, Path("err").read_text()
+    return sum(int(it[13]) + int(it[14]) for it in stats) / os.sysconf("SC_CLK_TCK")
+
+
+def measure_watch() -> None:
+    """A job follows 200 tables that nobody changes."""
+    add = "CREATE TABLE t{0} (LIKE orders INCLUDING ALL); ALTER PUBLICATION figures ADD TABLE t{0};"
+    sql(TABLE + "".join(map(add.format, range(200))))
+    job = after_snapshot(gear("watch", rows=200))
+    time.sleep(10)
+    before = server_seconds()
+    time.sleep(60)
+    print(f"200 idle tables: {(server_seconds() - before) / 60:.1%} of a core", flush=True)
+    job.kill()
+
+
 def measure() -> None:
     """Runs each pair once."""
     for action, statements in [("append", "\\copy orders FROM rows"), ("upsert", UPSERT)]:
@@ -232,6 +267,7 @@ with tempfile.TemporaryDirectory() as room:
     os.environ |= {"AWS_ENDPOINT_URL": found["S3_ENDPOINT"], "AWS_ALLOW_HTTP": "true", "AWS_REGION": "us-east-1"}
     os.environ["CATALOG_URL"] = found["CATALOG_URL"]
     try:
-        {"": measure, "kept": measure_kept, "upserts": measure_upserts}[PART]()
+        parts = [measure_kept, measure_upserts, measure_partitions, measure_watch]
+        ({"": measure} | {it.__name__.removeprefix("measure_"): it for it in parts})[PART]()
     finally:
         subprocess.run([SERVICES / "down", "--now", f"{room}/servers"], check=True)

@@ -19,7 +19,7 @@ struct Order {
 
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
-    /// `append`, `upsert`, `read`, `delay`, `copy`, `rows`, `iceberg` or `parquet`
+    /// `append`, `upsert`, `read`, `delay`, `watch`, `copy`, `rows`, `iceberg` or `parquet`
     action: String,
     /// The database, the catalog, or the folder
     url: String,
@@ -31,6 +31,12 @@ struct Options {
     /// `rows` updates random ones of this many rows
     #[arg(long)]
     among: Option<u64>,
+    /// The rows of a day. Nine of ten updates then hit the last day
+    #[arg(long)]
+    daily: Option<u64>,
+    /// The table has a partition for each day
+    #[arg(long)]
+    by_day: bool,
     #[arg(long, default_value_t = 0)]
     seed: u64,
     #[arg(long, default_value_t = 128 << 20)]
@@ -52,7 +58,8 @@ fn main() -> ExitCode {
 
 fn job(app: &mut App<Options>) -> Result<()> {
     static READ: AtomicU64 = AtomicU64::new(0);
-    let Options { action, url, count, table, among, seed, batch_bytes } = app.options().clone();
+    let Options { action, url, count, table, among, daily, by_day, seed, batch_bytes } =
+        app.options().clone();
     let database = postgres::connect(&url).password_file("password");
     if action == "read" {
         let changes = database.changes("figures").table("orders", |it: Change<Order>, _| it);
@@ -66,8 +73,16 @@ fn job(app: &mut App<Options>) -> Result<()> {
             .sink("out", blackhole::sink());
         return Ok(());
     }
+    if action == "watch" {
+        let changes = (0..count).fold(database.changes("figures"), |changes, number| {
+            changes.table(&format!("t{number}"), |it: Change<Order>, _| it)
+        });
+        app.source("orders", changes.slot("gear")).sink("out", blackhole::sink());
+        return Ok(());
+    }
     let catalog = iceberg::rest(std::env::var("CATALOG_URL").unwrap_or_default());
     let table = catalog.table(&table).create().key(["id"]);
+    let table = if by_day { table.by_day("at") } else { table };
     if action == "copy" {
         let changes = database.changes("figures").table("orders", |it: Change<Order>, _| it);
         // The script then stops the job, which commits its last batch.
@@ -82,12 +97,16 @@ fn job(app: &mut App<Options>) -> Result<()> {
         return Ok(());
     }
     if action == "rows" {
-        let id = move |n| {
-            among.map_or(n, |rows| {
-                BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, n)) % rows
-            })
+        let row = move |n: u64| {
+            let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, n));
+            let order = order(match (among, daily) {
+                (Some(rows), Some(daily)) if !n.is_multiple_of(10) => rows - 1 - hash % daily,
+                _ => among.map_or(n, |rows| hash % rows),
+            });
+            let spread = |daily| EventTime::from_seconds((order.id * 86_400 / daily) as i64);
+            Order { at: daily.map_or(order.at, spread), ..order }
         };
-        let orders = app.source("orders", generate::from_fn(count, 1, move |n| order(id(n))));
+        let orders = app.source("orders", generate::from_fn(count, 1, row));
         orders.sink("out", table.upsert::<Order>().batch_bytes(batch_bytes));
         return Ok(());
     }
