@@ -186,7 +186,9 @@ impl Transactions for Session<'_> {
     async fn find(&self) -> Result<Option<Metadata>, Failure> {
         match self.metadata("snapshots=refs").await {
             // Apache's catalog refuses this if an older snapshot has statistics.
-            Err(failure) if failure.is_final() => self.find_with_history().await,
+            Err(failure) if failure.is_final() => {
+                self.find_with_history().await?.map(Some).ok_or(failure)
+            }
             found => found,
         }
     }
