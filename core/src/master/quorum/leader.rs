@@ -54,7 +54,8 @@ pub(super) struct Leader<S> {
 #[derive(Debug)]
 struct Update<S> {
     number: u64,
-    delta: Delta<S>,
+    /// What it changes, until it is acknowledged. This takes many times the memory of its bytes.
+    unacknowledged: Option<S>,
     bytes: ByteBuf,
 }
 
@@ -88,6 +89,13 @@ impl<S> Leader<S> {
 }
 
 impl<S: Replicated, F: Faults> Quorum<S, F> {
+    /// How many updates the leader keeps in more than their bytes.
+    #[cfg(test)]
+    pub(super) fn decoded_updates(&self) -> usize {
+        let Office::Leader(leader) = &self.office else { return 0 };
+        leader.log.iter().filter(|update| update.unacknowledged.is_some()).count()
+    }
+
     /// When the leader's lease ends. Until then, no other master can become the leader: a majority
     /// has answered a message of this leader, and refuses other candidates for `LEADER_LEASE` after
     /// it has received that message.
@@ -148,7 +156,7 @@ impl<S: Replicated, F: Faults> Quorum<S, F> {
         self.body.apply(&delta);
         self.disk.touch_parts(delta.state.as_ref().map(Replicated::parts).unwrap_or_default());
         let bytes = ByteBuf::from(encode(KIND_DELTA, &delta));
-        leader.log.push_back(Update { number, delta, bytes: bytes.clone() });
+        leader.log.push_back(Update { number, unacknowledged: delta.state, bytes: bytes.clone() });
         while leader.log.len() > UPDATES_KEPT_MAX {
             leader.log.pop_front();
         }
@@ -306,11 +314,9 @@ impl<S: Replicated, F: Faults> Quorum<S, F> {
         // After a change of the voters, the number that a majority has reached can be lower. What
         // was acknowledged stays acknowledged.
         if reached > leader.acknowledged {
-            for update in &leader.log {
-                let now = update.number > leader.acknowledged && update.number <= reached;
-                if let Some(delta) = update.delta.state.as_ref().filter(|_| now) {
-                    leader.acknowledged_state.join(delta);
-                }
+            let stored = leader.log.iter_mut().take_while(|update| update.number <= reached);
+            for delta in stored.filter_map(|update| update.unacknowledged.take()) {
+                leader.acknowledged_state.join(&delta);
             }
             leader.acknowledged = reached;
         }

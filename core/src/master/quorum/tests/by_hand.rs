@@ -122,8 +122,9 @@ fn a_single_master_leads_and_remembers() {
     };
     let reply = perform(&mut disk, request.clone());
     let input = QuorumInput::Disk { token: *token, reply };
+    assert_eq!(master.decoded_updates(), 3);
     tell(&mut master, &mut disk, now, input);
-    assert_eq!(master.acknowledged(), UpdateNumber(4));
+    assert_eq!((master.acknowledged(), master.decoded_updates()), (UpdateNumber(4), 0));
     // After a restart, the master still has all updates.
     let mut master = Master::new(config(1, 1, Formation::Before));
     tell(&mut master, &mut disk, now, QuorumInput::Start);
