@@ -73,8 +73,7 @@ impl<O> App<O> {
         describe: impl FnOnce(&mut Self) -> Result<(), E>,
     ) -> Result<Vec<String>, E> {
         self.builder.borrow_mut().replaced_places = Some(Vec::new());
-        describe(self)
-            .map(|()| self.builder.borrow_mut().replaced_places.take().unwrap_or_default())
+        describe(self).map(|()| self.builder.borrow_mut().prepare_first_copy())
     }
 
     /// The job's own options, with the values of this run.

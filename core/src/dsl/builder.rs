@@ -198,6 +198,14 @@ impl Builder {
         });
     }
 
+    /// Tells the tasks of all sources of `--replace-rows`. Returns the places that they replace.
+    pub(super) fn prepare_first_copy(&mut self) -> Vec<String> {
+        for index in 0..self.sources.len() {
+            self.prepare_tasks(self.sources[index].processor, |logic, _| logic.begin_first_copy());
+        }
+        self.replaced_places.take().unwrap_or_default()
+    }
+
     pub(crate) fn node(
         &mut self,
         name: &str,

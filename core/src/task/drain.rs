@@ -1,11 +1,9 @@
 //! What a step does first: it finishes what earlier steps have left, and fires the timers of the
 //! wall clock.
 
-use super::alignment::BarrierOrigin;
 use super::error::TaskError;
 use super::{Phase, Task, World};
 use crate::fault::Faults;
-use crate::message::EpochStart;
 use crate::time::WallTime;
 
 /// The result of finishing what an earlier step has left.
@@ -86,15 +84,5 @@ impl<F: Faults> Task<F> {
         let Some(start) = self.asked.pop_front_if(|_| may_begin) else { return Ok(false) };
         self.begin_epoch(start, world)?;
         Ok(true)
-    }
-
-    /// Lets a source send a barrier.
-    pub(super) fn begin_epoch(
-        &mut self,
-        start: EpochStart,
-        world: &mut World<'_>,
-    ) -> Result<(), TaskError> {
-        let origin = BarrierOrigin { at: world.wall, is_backlog: self.logic.is_in_backlog() };
-        self.pass_barrier(start, origin, world)
     }
 }

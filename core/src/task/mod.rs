@@ -4,6 +4,7 @@
 //! a slice of a snapshot, and then it takes one item from an input.
 
 mod alignment;
+mod backlog;
 mod channels;
 mod completion;
 mod drain;
@@ -664,7 +665,7 @@ impl<F: Faults> Task<F> {
 
     /// Everything was emitted: sends the end of the stream and takes the last snapshot.
     fn finish(&mut self, world: &mut World<'_>, fx: &mut Vec<Effect>) -> Result<(), TaskError> {
-        self.store_quarantined()?;
+        self.end_backlog()?;
         self.refuse_replays(fx);
         self.finish_writing();
         let replayed = self.replays.capture_results(self.snapshots.last_epoch().next());

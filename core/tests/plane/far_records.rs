@@ -129,6 +129,27 @@ fn the_backlog_of_a_source_ends_when_it_has_caught_up() {
 }
 
 #[test]
+fn a_first_copy_does_not_end_if_most_of_its_records_are_quarantined() {
+    let failure = |bad: i64, replaces_rows: bool| {
+        let describe = |app: &mut App| {
+            let source = app.source("source", Times((BEGIN..BEGIN + 4).collect()));
+            source.inspect("check", move |it| assert!(*it >= BEGIN + bad)).sink("out", drain());
+            Ok::<_, ()>(())
+        };
+        let mut app = App::new("plane", (), Settings::default());
+        if replaces_rows { app.replacing_rows(describe).map(drop) } else { describe(&mut app) }
+            .unwrap();
+        let mut rig = start(app, None);
+        rig.task.start_epoch(EpochStart { epoch: Epoch(1), base: None, stop: false });
+        rig.settle();
+        assert_ne!(rig.snapshots.contains_key(&1), rig.failed_for_good.is_some());
+        rig.failed_for_good
+    };
+    assert!(failure(3, true).unwrap().contains("quarantined 3 of its 4 records"));
+    assert_eq!((failure(2, true), failure(4, false)), (None, None));
+}
+
+#[test]
 fn a_wrong_record_is_named_and_moves_nothing() {
     for wrong in [0, 1, 250, 499] {
         let rig = read(&with_milliseconds(wrong), Watermarks::monotonic(), None);

@@ -130,6 +130,14 @@ pub trait Logic: Send {
     /// names. Called before the task starts.
     fn keep_order(&mut self, _tasks: u32) {}
 
+    /// The job of this source has the option `--replace-rows`. Called before the task starts.
+    fn begin_first_copy(&mut self) {}
+
+    /// True at the first call after [`Self::begin_first_copy`].
+    fn end_first_copy(&mut self) -> bool {
+        false
+    }
+
     /// See [`IoQueue::is_backlog`].
     fn is_in_backlog(&self) -> bool {
         false

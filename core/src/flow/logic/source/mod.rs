@@ -84,6 +84,8 @@ pub(crate) struct SourceLogic<S, P> {
     has_started: bool,
     /// The first partition that has not been read to its end since the start; `None` once all have.
     first_behind: Option<u32>,
+    /// Its backlog replaces the rows of tables.
+    is_first_copy: bool,
     /// The last epoch of which the task has heard that it has committed.
     committed: Epoch,
 }
@@ -134,6 +136,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             feeding: Feeding::Nothing,
             has_started: false,
             first_behind: Some(0),
+            is_first_copy: false,
             committed: Epoch(0),
         }
     }
@@ -408,6 +411,14 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
 
     fn keep_order(&mut self, tasks: u32) {
         self.sequence = Some(Sequence::new(tasks));
+    }
+
+    fn begin_first_copy(&mut self) {
+        self.is_first_copy = true;
+    }
+
+    fn end_first_copy(&mut self) -> bool {
+        core::mem::take(&mut self.is_first_copy)
     }
 
     fn is_in_backlog(&self) -> bool {
