@@ -16,7 +16,7 @@ use crate::error::Result;
 /// The session that reads the rows of tables.
 #[derive(Default)]
 pub(super) struct SnapshotLock {
-    /// Its process on the server; 0 if there is none.
+    /// The id of its process on the server; 0 while no snapshot runs.
     process: AtomicU32,
     has_given_way: AtomicBool,
 }

@@ -16,7 +16,7 @@ use gear_core::id::{Epoch, Token};
 use gear_core::time::{Duration, Time, WallTime};
 
 use super::batch::{BatchId, Command, Known, Reply};
-use super::lineage::{ExpectedTable, Lineage, TableCheck};
+use super::lineage::{ExpectedTable, Lineage, REPAIR, TableCheck};
 use super::staged::{Delivery, Staged};
 use super::state::{SavedBatch, SinkState, WHAT};
 use crate::faults::{BatchFault, Faults};
@@ -66,8 +66,10 @@ pub(crate) struct Batching {
 pub(super) struct LineageOptions {
     /// It keeps a row for each key, so its table is right only with all batches.
     pub(super) is_copy: bool,
+    /// The job has the option `--replace-rows`.
     pub(super) replaces_rows: bool,
-    pub(super) is_only_task: bool,
+    /// A sink that joins a running job gets no first copy.
+    pub(super) is_new_job: bool,
 }
 
 /// The size of a segment: the one that is wanted, unless the sink has too little memory for it.
@@ -168,7 +170,7 @@ impl<F: Faults> Batches<F> {
         for pending in pending {
             self.restore(pending)?;
         }
-        self.open_lineage()?;
+        self.open_lineage(cx.io)?;
         self.queue.make_contiguous().sort_by_key(|batch| batch.id.is_none());
         self.checking = Some(cx.io.submit(self.check_request()));
         self.inherited = self.queue.iter().filter(|batch| batch.id.is_some()).count();
@@ -177,19 +179,26 @@ impl<F: Faults> Batches<F> {
     }
 
     /// Continues the lineage of the checkpoint, or begins one.
-    fn open_lineage(&mut self) -> Result<(), String> {
+    fn open_lineage(&mut self, io: &mut IoQueue) -> Result<(), String> {
         let Some(options) = self.lineage_options else { return Ok(()) };
-        let id = mix(self.last.start ^ u64::from(self.last.index));
+        let (id, place) = (mix(self.last.start ^ u64::from(self.last.index)), &self.batching.place);
+        let gets_first_copy = options.is_new_job && !self.is_restored;
         let lineage = match self.lineage {
-            None => Lineage::new(id, options.replaces_rows && !self.is_restored),
+            None => Lineage::new(id, options.replaces_rows && gets_first_copy),
             Some(saved) if self.expected.moved_from.is_some() => saved.renamed(id),
             Some(saved) => saved,
         };
-        if lineage.is_replacing() && !options.is_only_task {
+        // The option gives the sink one task, and lets the sources check their first copy.
+        if lineage.is_replacing() && !options.replaces_rows {
             return Err(format!(
-                "the first copy has not replaced the rows of {} yet; to go on with that, start the \
-                 job with --replace-rows, and without --fresh",
-                self.batching.place
+                "the first copy has not replaced the rows of {place} yet; to go on with that, give \
+                 the job --replace-rows again, and keep its state"
+            ));
+        }
+        if options.replaces_rows && !lineage.began_with_replacement() {
+            io.warn(format!(
+                "--replace-rows does not replace the rows of {place}, because the job has state; \
+                 to repair the table, {REPAIR}"
             ));
         }
         self.lineage = Some(lineage);
@@ -230,18 +239,22 @@ impl<F: Faults> Batches<F> {
         Ok(())
     }
 
+    /// The id is a parameter, so that the result does not borrow all of `self`.
+    fn known<'a>(&self, output_id: Option<&'a str>) -> Known<'a> {
+        Known {
+            is_restored: self.is_restored,
+            replaces_rows: self.lineage.is_some_and(Lineage::is_replacing),
+            is_first_task: self.last.index == 0,
+            output_id,
+        }
+    }
+
     fn check_request(&self) -> gear_core::effect::IoRequest {
         self.request_of(self.is_copy().then(|| TableCheck::Start(self.expected.clone())))
     }
 
     fn request_of(&self, check: Option<TableCheck>) -> gear_core::effect::IoRequest {
-        let replaces_rows = self.lineage.is_some_and(Lineage::is_replacing);
-        let known = Known {
-            is_restored: self.is_restored,
-            replaces_rows,
-            is_first_task: self.last.index == 0,
-            output_id: self.output_id.as_deref(),
-        };
+        let known = self.known(self.output_id.as_deref());
         let command =
             Command { batch: None, layout: &self.layout, known, memory: None, link: None };
         let body = check.map(|it| postcard::to_allocvec(&it).expect("it has numbers and texts"));
@@ -430,15 +443,9 @@ impl<F: Faults> Batches<F> {
 
     /// The next request of the delivery.
     fn next_request(&mut self, io: &IoQueue) -> Request {
+        let known = self.known(self.output_id.as_deref());
         let under_way = self.delivery.as_mut().zip(self.queue.front_mut());
         let (delivery, batch) = under_way.expect("the first batch is being delivered");
-        let replaces_rows = self.lineage.is_some_and(Lineage::is_replacing);
-        let known = Known {
-            is_restored: self.is_restored,
-            replaces_rows,
-            is_first_task: self.last.index == 0,
-            output_id: self.output_id.as_deref(),
-        };
         let memory = io.memory().map(|it| it / MEMORY_PARTS);
         let command = Command { batch: None, layout: &self.layout, known, memory, link: None };
         delivery.next_request(batch, &self.batching.service, command)

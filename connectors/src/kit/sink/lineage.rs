@@ -73,6 +73,7 @@ pub struct Lineage {
     replacement: Option<Replacement>,
     /// The last batch was of a backlog.
     is_backlog: bool,
+    began_with_replacement: bool,
 }
 
 impl Lineage {
@@ -80,7 +81,12 @@ impl Lineage {
     #[must_use]
     pub fn new(id: u64, replaces_rows: bool) -> Self {
         let replacement = replaces_rows.then_some(Replacement::Begins);
-        Self { sealed: LineagePoint { lineage: id, stamp: 0 }, replacement, is_backlog: false }
+        let sealed = LineagePoint { lineage: id, stamp: 0 };
+        Self { sealed, replacement, is_backlog: false, began_with_replacement: replaces_rows }
+    }
+
+    pub(super) const fn began_with_replacement(self) -> bool {
+        self.began_with_replacement
     }
 
     pub(super) const fn is_replacing(self) -> bool {

@@ -218,7 +218,7 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
         batches.lineage_options = W::HAS_LINEAGE.then_some(LineageOptions {
             is_copy: self.needs_order,
             replaces_rows: self.replaces_rows,
-            is_only_task: task.parallelism == 1,
+            is_new_job: true,
         });
         KitWriter { writer, batches, warns_of_replay: self.needs_order }
     }
@@ -285,8 +285,7 @@ impl<W: Writer, F: Faults> Sink for KitWriter<W, F> {
 
     fn check(&mut self, _: &[Pending], restored: Epoch, _: &mut dyn Files) -> Result<bool, String> {
         if let Some(options) = &mut self.batches.lineage_options {
-            // A sink that joins a running job gets no first copy.
-            options.replaces_rows &= restored == Epoch(0);
+            options.is_new_job = restored == Epoch(0);
         }
         Ok(true)
     }

@@ -3,6 +3,8 @@
 use super::*;
 use crate::internal::{BatchLink, LineagePoint, Replacement};
 
+thread_local!(static MAINTAINED: std::cell::Cell<u32> = const { std::cell::Cell::new(0) });
+
 /// A table that keeps only the links of its batches.
 #[derive(Clone, Default)]
 struct Table(Arc<Mutex<Vec<BatchLink>>>, &'static str);
@@ -27,6 +29,10 @@ impl Writer for Table {
         if stamp < delivered.stamp { Err(Failure::stop("it has lost rows")) } else { Ok(stamp) }
     }
 
+    async fn maintain(&self) {
+        MAINTAINED.set(MAINTAINED.get() + 1);
+    }
+
     async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
         let mut links = self.0.lock().unwrap();
         let new = batch.link().filter(|link| !links.contains(link));
@@ -38,6 +44,12 @@ impl Writer for Table {
 impl Table {
     fn sink(&self) -> KitSink<Self> {
         sink(self.clone()).in_order()
+    }
+
+    fn replacing(&self) -> KitSink<Self> {
+        let mut sink = self.sink();
+        assert!(sink.replace_rows() && sink.needs_one_task());
+        sink
     }
 
     fn roles(&self) -> Vec<(Option<Replacement>, bool)> {
@@ -81,7 +93,7 @@ fn a_table_that_is_behind_stops_the_job_and_one_that_is_ahead_or_another_one_war
 }
 
 #[test]
-fn a_table_without_changes_is_checked_once_a_minute() {
+fn a_table_without_changes_is_checked_and_maintained_once_a_minute() {
     let table = Table::default();
     let mut task = start(&table.sink(), 0, None);
     let mut epoch_at = |second: u64, records: &[u64]| {
@@ -93,21 +105,26 @@ fn a_table_without_changes_is_checked_once_a_minute() {
     epoch_at(80, &[2]);
     assert_eq!(table.0.lock().unwrap().drain(1..).count(), 1);
     epoch_at(139, &[]);
+    assert_eq!(MAINTAINED.get(), 1);
     assert!(complaint(|| epoch_at(141, &[])).contains("has lost rows"));
 }
 
 #[test]
 fn a_replacement_outlasts_restarts_ends_with_the_backlog_and_happens_once() {
     let table = Table::default();
-    let mut sink = table.sink().batch_bytes(16).batch_after(seconds(99));
-    assert!(sink.replace_rows() && sink.needs_one_task());
+    let sink = table.replacing().batch_bytes(16).batch_after(seconds(99));
     let mut task = start(&sink, 0, None);
     task.io.set_backlog(true);
     task.epoch(1, [1, 2]);
-    let (saved, abandoned) = (task.epoch(2, []), Table::default().sink());
-    assert!(complaint(|| drop(start(&abandoned, 5, Some(&saved)))).contains("unfinished repair"));
-    let saved = start(&table.sink().batch_bytes(16), 10, Some(&saved)).epoch(2, [3, 4, 5]);
-    start(&sink, 20, Some(&saved)).epoch(3, [6, 7]);
+    let (saved, abandoned) = (task.epoch(2, []), Table::default().replacing());
+    let refusal = |sink| complaint(|| drop(start(sink, 5, Some(&saved))));
+    assert!(refusal(&abandoned).contains("unfinished repair"));
+    let without_option = table.sink();
+    assert!(refusal(&without_option).contains("give the job --replace-rows again"));
+    let saved = start(&table.replacing().batch_bytes(16), 10, Some(&saved)).epoch(2, [3, 4, 5]);
+    let mut task = start(&sink, 20, Some(&saved));
+    task.epoch(3, [6, 7]);
+    assert_eq!(said(task), "");
     let (begins, continues) = (Some(Replacement::Begins), Some(Replacement::Continues));
     assert_eq!(
         table.roles(),
@@ -115,6 +132,16 @@ fn a_replacement_outlasts_restarts_ends_with_the_backlog_and_happens_once() {
     );
     start(&sink, 30, None).epoch(1, []);
     assert_eq!(table.roles()[4..], [(begins, false)], "a source without rows empties the table");
+}
+
+#[test]
+fn the_option_to_replace_rows_warns_if_it_comes_too_late() {
+    let table = Table::default();
+    let saved = start(&table.sink(), 0, None).epoch(1, [1]);
+    let mut task = start(&table.replacing(), 10, Some(&saved));
+    task.epoch(2, [2]);
+    assert!(said(task).contains("because the job has state"));
+    assert_eq!(table.roles(), [(None, false); 2]);
 }
 
 #[test]

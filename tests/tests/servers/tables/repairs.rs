@@ -25,7 +25,7 @@ fn a_restored_copy_stops_the_job_and_keeps_its_rows_during_an_interrupted_repair
     drop(job);
     assert_eq!(items.count("id > 0"), 6_000);
     items.sql("DELETE FROM items WHERE id IN (1, 5999)");
-    let _ = items.job(&[]).wait().refused(&["with --replace-rows, and without --fresh"]);
+    let _ = items.job(&[]).wait().refused(&["give the job --replace-rows again"]);
     drop(items.copied(&["--replace-rows", "--parallelism=2"]));
     assert_eq!(items.sql("SELECT count(*) FROM pg_class WHERE relname ~ '^gear_stale'"), "0");
 
