@@ -23,13 +23,51 @@ const REQUESTS_AT_ONCE: usize = 8;
 /// With it, the catalog deletes its own old files.
 const DELETES_METADATA: &str = "write.metadata.delete-after-commit.enabled";
 
+/// What an expiry has yet to delete. No snapshot of the table leads there any more, so after a
+/// failure only this does.
+#[derive(Default)]
+pub(crate) struct Garbage {
+    table_uuid: String,
+    /// The catalog was asked to remove them.
+    snapshots: Vec<Snapshot>,
+    files: Vec<String>,
+}
+
+impl Garbage {
+    /// Finds the files of the snapshots that are gone, and deletes them.
+    async fn collect(&mut self, catalog: &impl Transactions) -> Result<(), Failure> {
+        if !self.snapshots.is_empty() {
+            // The answer may be lost, so only the table says which snapshots are gone.
+            let now = catalog.find_with_history().await?;
+            if let Some(now) = now.filter(|it| it.table_uuid == self.table_uuid) {
+                let gone =
+                    self.snapshots.iter().filter(|it| now.snapshot(it.snapshot_id).is_none());
+                let folders = ["data", "metadata"].map(|kind| now.folder(kind) + "/");
+                self.files = unreached(gone, &now).await?;
+                // A file that was imported belongs to the program that has written it.
+                self.files.retain(|url| {
+                    folders.iter().any(|it| url.starts_with(it)) && !url.contains("/../")
+                });
+            }
+            self.snapshots.clear();
+        }
+        let deletes = stream::iter(&self.files).map(|url| storage::delete(url));
+        deletes.buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
+        self.files.clear();
+        Ok(())
+    }
+}
+
 /// Expires the snapshots that have not been current since `span` before `now_ms`. False if some of
-/// them are left for the next call.
+/// them are left for the next call, which needs the same `garbage`.
 pub(crate) async fn expire(
     catalog: &impl Transactions,
     span: Duration,
     now_ms: i64,
+    garbage: &mut Garbage,
 ) -> Result<bool, Failure> {
+    // If another program has deleted one of their manifests, these snapshots would block for ever.
+    garbage.collect(catalog).await.inspect_err(|_| garbage.snapshots.clear())?;
     let Some(table) = catalog.find_with_history().await? else { return Ok(true) };
     if let Some(name) = table.ref_names().find(|name| *name != MAIN) {
         return Err(Failure::stop(format_args!(
@@ -50,18 +88,10 @@ pub(crate) async fn expire(
         updates.push(json!({"action": "set-properties", "updates": {DELETES_METADATA: "true"}}));
     }
     let change = json!({"requirements": requirements(&table), "updates": updates});
-    // The answer may be lost, so only the table says which snapshots are gone.
+    garbage.table_uuid.clone_from(&table.table_uuid);
+    garbage.snapshots = old.iter().copied().cloned().collect();
     let answer = catalog.commit(&change).await;
-    let now = catalog.find_with_history().await?.filter(|it| it.table_uuid == table.table_uuid);
-    let Some(now) = now else { return Ok(true) };
-    let gone = old.iter().copied().filter(|it| now.snapshot(it.snapshot_id).is_none());
-    let folders = ["data", "metadata"].map(|kind| now.folder(kind) + "/");
-    // A file that was imported belongs to the program that has written it.
-    let is_own =
-        |url: &&String| folders.iter().any(|it| url.starts_with(it)) && !url.contains("/../");
-    let files = unreached(gone, &now).await?;
-    let deletes = stream::iter(files.iter().filter(is_own)).map(|url| storage::delete(url));
-    deletes.buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
+    garbage.collect(catalog).await?;
     Ok(answer? && old.len() < SNAPSHOTS_MAX)
 }
 

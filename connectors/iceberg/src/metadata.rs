@@ -54,7 +54,7 @@ pub(crate) struct SnapshotLogEntry {
     pub(crate) timestamp_ms: i64,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct Snapshot {
     pub(crate) snapshot_id: i64,

@@ -11,6 +11,7 @@ use gear_connectors::kit::{Batch, Failure, Known};
 use super::catalog::Session;
 use super::commit::{Mark, Transactions, now_ms};
 use super::data::Files;
+use super::expiry::Garbage;
 use super::lineage::LastCommit;
 use super::metadata::{Metadata, REPLACEMENT};
 use super::replacement::BranchView;
@@ -54,6 +55,7 @@ struct Memory {
     listing: Listing,
     failed_compactions: u32,
     failed_expiries: u32,
+    garbage: Garbage,
     /// When an expiry has begun, unless it has left work for the next one.
     expired: Option<Instant>,
     /// The columns without a field of which the user knows.
@@ -226,8 +228,12 @@ impl Target {
             Some(at) if at.elapsed() < span / EXPIRIES_PER_SPAN => return,
             at => *at = Some(Instant::now()),
         }
-        let expired = expiry::expire(catalog, span, now_ms()).await;
+        let mut garbage = std::mem::take(&mut self.memory().garbage);
+        let expired = expiry::expire(catalog, span, now_ms(), &mut garbage).await;
         let memory = &mut *self.memory();
+        if expired.is_err() {
+            memory.garbage = garbage;
+        }
         memory.expired.take_if(|_| expired == Ok(false));
         if let Some(failure) = worth_a_warning(expired.err(), &mut memory.failed_expiries) {
             memory.warnings.push(format!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use gear_connectors::internal::mix;
 
 use super::*;
-use crate::expiry::expire;
+use crate::expiry::{Garbage, expire};
 
 fn stored(lake: &Lake) -> BTreeSet<String> {
     let list = |kind| std::fs::read_dir(lake.metadata().folder(kind)).unwrap();
@@ -34,7 +34,9 @@ fn keep_millis(lake: &Lake, millis: u64) {
         snapshot["timestamp-ms"] = snapshot["sequence-number"].clone();
     }
     let now = lake.metadata().last_sequence_number;
-    while !wait(expire(lake, Duration::from_millis(millis), now)).unwrap() {}
+    while !wait(expire(lake, Duration::from_millis(millis), now, &mut Garbage::default())).unwrap()
+    {
+    }
 }
 
 #[test]
@@ -106,4 +108,20 @@ fn a_snapshot_that_was_current_beside_a_branch_stays_for_the_whole_span() {
         keep_millis(&lake, millis);
         assert_eq!(lake.metadata().snapshot(ids[0]).is_some(), stays);
     }
+}
+
+#[test]
+fn files_that_could_not_be_deleted_go_with_the_next_expiry() {
+    let writer = table(&["id"]).keep_history(Duration::ZERO).apply::<Item>().into_writer().unwrap();
+    let lake = Lake::new(&writer.target);
+    deliver(&lake, &writer, &inserts([1], "a"));
+    let (old, other) = (lake.entries().remove(0).data_file.file_path, items());
+    deliver(&lake, &other, &inserts([1], "b"));
+    // Even root cannot unlink a folder.
+    std::fs::remove_file(&old).and_then(|()| std::fs::create_dir(&old)).unwrap();
+    try_deliver(&lake, &writer, &inserts([2], "c")).unwrap();
+    assert!(writer.take_warnings()[0].contains(&old) && lake.metadata().snapshots.len() == 1);
+    std::fs::remove_dir(&old).and_then(|()| std::fs::write(&old, "")).unwrap();
+    deliver(&lake, &writer, &inserts([3], "d"));
+    assert_eq!(stored(&lake), reached(&lake));
 }

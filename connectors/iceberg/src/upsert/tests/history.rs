@@ -42,7 +42,10 @@ fn only_a_rollback_past_a_batch_stops_the_job_and_its_advice_works() {
                 'w' => lake.edit("append", lake.store(&[1, 2], &[item(id, "owner")]), [].into()),
                 'm' => marked = lake.head(),
                 'r' => lake.set_ref("main", marked),
-                _ => _ = wait(expire(&lake, Duration::ZERO, i64::MAX)).unwrap(),
+                _ => {
+                    _ = wait(expire(&lake, Duration::ZERO, i64::MAX, &mut Default::default()))
+                        .unwrap()
+                }
             }
         }
         let (next, before) = (seal(job, false), lake.lines());
