@@ -32,6 +32,7 @@ mod lineage;
 mod manifest;
 mod merge;
 mod metadata;
+mod moved_rows;
 mod narrow;
 mod partition;
 mod replacement;

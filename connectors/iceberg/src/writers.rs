@@ -3,12 +3,14 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use gear_connectors::internal::LineagePoint;
 use gear_connectors::internal::avro::{Plan, Typed, checked_encode, encode};
+use gear_connectors::internal::{KeyCollisions, KeyedRow, LineagePoint};
 use gear_connectors::kit::{Batch, Failure, Known, Refused, Writer};
 use gear_core::api::Record;
 use serde::Serialize;
 
+use super::Table;
+use super::moved_rows::MovedRows;
 use super::staged::{self, Action};
 use super::target::Target;
 use super::upsert::Key;
@@ -55,10 +57,6 @@ macro_rules! delegate_to_target {
         async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
             self.target.deliver(batch).await
         }
-
-        fn take_warnings(&self) -> Vec<String> {
-            self.target.take_warnings()
-        }
     };
 }
 
@@ -94,6 +92,10 @@ where
         Ok(staged::end(Action::Write, begin, out)?)
     }
 
+    fn take_warnings(&self) -> Vec<String> {
+        self.target.take_warnings()
+    }
+
     delegate_to_target!();
 }
 
@@ -109,6 +111,7 @@ impl<T> fmt::Debug for TableWriter<T> {
 pub(crate) struct Plans {
     row: Plan,
     key: Plan,
+    moves: MovedRows,
 }
 
 impl Plans {
@@ -124,6 +127,21 @@ impl Plans {
             .inspect_err(|_| out.truncate(len))
     }
 
+    #[inline]
+    fn note_change<T: Serialize>(&self, old: &T, new: &T, has_moved: bool) {
+        if has_moved || self.moves.is_following() {
+            let encoded = |plan, row| {
+                let mut bytes = Vec::new();
+                checked_encode(plan, row, &mut bytes).map_or(Vec::new(), |()| bytes)
+            };
+            let whole = |row| if has_moved { encoded(&self.row, row) } else { Vec::new() };
+            self.moves.note(
+                KeyedRow { key: &encoded(&self.key, old), row: &whole(old) },
+                KeyedRow { key: &encoded(&self.key, new), row: &whole(new) },
+            );
+        }
+    }
+
     /// Stages a change. A key that cannot be encoded is in no table, and needs no delete.
     #[inline]
     pub(crate) fn put<T: Serialize>(
@@ -133,6 +151,7 @@ impl Plans {
         out: &mut Vec<u8>,
     ) -> Result<(), Refused> {
         let Some(new) = new else {
+            old.inspect(|old| self.note_change(*old, *old, false));
             return Ok(old.map_or(Ok(()), |old| self.entry(Action::Delete, old, out))?);
         };
         let first = out.len();
@@ -142,6 +161,7 @@ impl Plans {
             let _ = self.entry(Action::Delete, new, out);
             out.truncate(if out[first..second] == out[second..] { first } else { second });
         }
+        self.note_change(old.unwrap_or(new), new, out.len() > first);
         self.entry(Action::Write, new, out).map_err(|mut reason| {
             if self.entry(Action::Delete, new, out).is_ok() {
                 reason += "; the sink has deleted the row of its key";
@@ -169,8 +189,8 @@ impl<In: Record> UpsertWriter<In> {
         }
         let key =
             |it: &Typed| it.projection(&Key::fields(it, &target.table.key).unwrap_or_default());
-        let plans = Plans { row: plan_of(&target, Typed::plan), key: plan_of(&target, key) };
-        Self { target, plans, put }
+        let (row, key) = (plan_of(&target, Typed::plan), plan_of(&target, key));
+        Self { target, plans: Plans { row, key, moves: MovedRows::default() }, put }
     }
 }
 
@@ -180,6 +200,15 @@ impl<In: Record> Writer for UpsertWriter<In> {
     #[inline]
     fn encode(&self, record: &In::View<'_>, out: &mut Vec<u8>) -> Result<(), Refused> {
         (self.put)(&self.plans, record, out)
+    }
+
+    fn take_warnings(&self) -> Vec<String> {
+        let Table { name, key, .. } = &self.target.table;
+        let loss = self.plans.moves.take_first_loss().then(|| {
+            let key = key.join("`, `");
+            KeyCollisions::warning(format_args!("one value of the key `{key}` of `{name}`"))
+        });
+        self.target.take_warnings().into_iter().chain(loss).collect()
     }
 
     delegate_to_target!();

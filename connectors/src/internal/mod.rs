@@ -24,6 +24,7 @@ pub use crate::formats::shape::Shape;
 pub use crate::fs::{ONCE, durable, io_error};
 pub use crate::kafka::sink::prerequisite::PrerequisiteAnswer;
 pub use crate::kit::failure::{Outage, call};
+pub use crate::kit::sink::key_collisions::{KeyCollisions, KeyedRow};
 pub use crate::kit::sink::lineage::{BatchLink, Lineage, LineagePoint, REPAIR, Replacement};
 pub use crate::random::{SplitMix, mix};
 pub use crate::runtime::Polled;

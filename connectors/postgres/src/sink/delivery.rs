@@ -1,6 +1,6 @@
 //! The transaction that delivers a batch, together with its [marks](super::marks).
 
-use gear_connectors::internal::{BatchLink, REPAIR, Replacement, reason};
+use gear_connectors::internal::{BatchLink, KeyCollisions, Replacement, reason};
 use gear_connectors::kit::Batch;
 use gear_core::escape::one_line;
 use postgres_protocol::escape::escape_literal;
@@ -234,14 +234,9 @@ impl<'a> Delivery<'a> {
                 )
             });
         }
-        if let Some(key) = upsert.shared_key(lines) {
-            report.key_warning = Some(format!(
-                "two different rows have had the key ({}) of {} at once, so one of them may be \
-                 lost. Give the source's table a `UNIQUE (..) DEFERRABLE` constraint on that key; \
-                 then {REPAIR}",
-                reason(key),
-                self.table.sql
-            ));
+        if let Some(key) = upsert.lost_key(lines).map(reason) {
+            let key = format_args!("the key ({key}) of {}", self.table.sql);
+            report.key_warning = Some(KeyCollisions::warning(key));
         }
         self.write_in_order(connection, lines, Some(&mut blocked), report).await?;
         let ending = self.stale.as_ref().filter(|_| !self.link.is_backlog);

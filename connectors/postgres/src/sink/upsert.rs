@@ -2,9 +2,8 @@
 //!
 //! A temporary table would add rows to the catalog with each batch, and needs a right of its own.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use gear_connectors::internal::versioned::damaged;
+use gear_connectors::internal::{KeyCollisions, KeyedRow};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::stale_keys::StaleKeys;
@@ -18,6 +17,15 @@ use crate::table::{Column, Table, list};
 const TEXT: u32 = 25;
 /// PostgreSQL's code for a wrong value in a row.
 const DATA_EXCEPTION: &str = "22000";
+
+/// The lines of one record.
+#[derive(Clone, Copy)]
+struct StagedChange<'a> {
+    all: &'a [u8],
+    /// Only an update has an old row.
+    old: Option<&'a [u8]>,
+    last: &'a [u8],
+}
 
 pub(super) struct Upsert {
     sql: String,
@@ -158,6 +166,33 @@ impl Upsert {
         connection.execute(sql, &arrays).await
     }
 
+    /// Splits lines into their records.
+    fn changes<'a>(&self, mut lines: &'a [u8]) -> impl Iterator<Item = StagedChange<'a>> {
+        let line_len = |text: &[u8]| memchr::memchr(b'\n', text).map(|end| end + 1);
+        let has_old_rows = self.mode == Mode::Apply;
+        std::iter::from_fn(move || {
+            let is_update = has_old_rows && lines.starts_with(REPLACES);
+            let begin = if is_update { line_len(lines)? } else { 0 };
+            let all = lines.split_off(..begin + line_len(&lines[begin..])?)?;
+            let (old, last) = all.split_at(begin);
+            Some(StagedChange { all, old: is_update.then_some(old), last })
+        })
+    }
+
+    fn key_values<'a>(&self, line: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        let value = move |index: &usize| line.split(|byte| b"\t\n".contains(byte)).nth(*index);
+        self.key.iter().filter_map(value)
+    }
+
+    fn key_of(&self, line: &[u8]) -> Vec<u8> {
+        Vec::from_iter(self.key_values(line)).join(&b'\t')
+    }
+
+    /// The old row of an update that changes the key.
+    fn moved_from<'a>(&self, change: StagedChange<'a>) -> Option<&'a [u8]> {
+        change.old.filter(|old| self.key_values(old).ne(self.key_values(change.last)))
+    }
+
     /// Visits each row that is written and each key that is deleted: the key, the lines, and true
     /// for a delete.
     pub(super) fn for_each_change(
@@ -165,28 +200,16 @@ impl Upsert {
         lines: &[u8],
         mut visit: impl FnMut(Vec<u8>, &[u8], bool),
     ) {
-        let (mut end, mut replaced) = (0, None);
-        for line in lines.split_inclusive(|byte| *byte == b'\n') {
-            let values = Vec::from_iter(line.split(|byte| b"\t\n".contains(byte)));
-            let key = Vec::from_iter(self.key.iter().filter_map(|it| values.get(*it).copied()));
-            let (key, mut begin) = (key.join(&b'\t'), end);
-            end += line.len();
-            match replaced.take() {
-                Some((old, before)) if old == key => begin = before,
-                Some((old, before)) => visit(old, &lines[before..begin], true),
-                None if self.mode == Mode::Apply && line.starts_with(REPLACES) => {
-                    replaced = Some((key, begin));
-                    continue;
-                }
-                None => {}
-            }
-            visit(key, &lines[begin..end], self.mode == Mode::Apply && line.starts_with(b"t"));
+        for change @ StagedChange { all, last, .. } in self.changes(lines) {
+            let moved = self.moved_from(change).inspect(|old| visit(self.key_of(old), old, true));
+            let is_delete = self.mode == Mode::Apply && last.starts_with(b"t");
+            visit(self.key_of(last), moved.map_or(all, |_| last), is_delete);
         }
     }
 
     /// Statements that take the present unique values from the rows of some lines, so that they can
     /// exchange them. The first sets them to null. The second deletes the rows and inserts them
-    /// again, unless a foreign key would pass the delete on: then it sets placeholders.
+    /// again, unless a foreign key would pass the delete on: then it sets temporary values.
     pub(super) async fn exchanges(
         &self,
         connection: &mut Connection,
@@ -202,7 +225,7 @@ impl Upsert {
                  SELECT objid, refobjsubid FROM pg_depend WHERE refobjid = {oid}))) \
              AND NOT EXISTS ({referring} AND attnum = ANY (confkey))"
         );
-        let (mut nulls, mut placeholders) = (Vec::new(), Vec::new());
+        let (mut nulls, mut temporary) = (Vec::new(), Vec::new());
         for row in connection.query(&sql).await? {
             let [name, is_required, kind] = columns(row)?;
             let is_free =
@@ -213,9 +236,9 @@ impl Upsert {
             let name = escape_identifier(&name);
             match (&*is_required, &*column.category, &*kind) {
                 ("f", ..) => nulls.push(format!("{name} = NULL")),
-                (_, "N", _) => placeholders.push(format!("{name} = -1 - t.{name}::numeric")),
+                (_, "N", _) => temporary.push(format!("{name} = -1 - t.{name}::numeric")),
                 (_, "S", _) | (.., "uuid") => {
-                    placeholders.push(format!("{name} = gen_random_uuid()::text::{kind}"));
+                    temporary.push(format!("{name} = gen_random_uuid()::text::{kind}"));
                 }
                 _ => {}
             }
@@ -243,36 +266,25 @@ impl Upsert {
             list("", stored())
         );
         let first = update(&nulls);
-        let second =
-            if cascades { update(&[nulls, placeholders].concat()) } else { Some(reinsert) };
+        let second = if cascades { update(&[nulls, temporary].concat()) } else { Some(reinsert) };
         Ok(first.into_iter().chain(second).collect())
     }
 
     /// A key to which one row has moved before another one has left it, which deletes the first.
-    pub(super) fn shared_key(&self, lines: &[u8]) -> Option<String> {
-        fn key<'a>(indexes: &'a [usize], line: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
-            indexes.iter().filter_map(|it| line.split(|byte| *byte == b'\t').nth(*it))
-        }
-        let (mut arrived, mut lost) = (BTreeMap::new(), BTreeSet::new());
-        let (mut rest, key) = (lines.split(|byte| *byte == b'\n'), |line| key(&self.key, line));
-        let mut last_lost = None;
-        while let Some(old) = rest.next().filter(|it| self.mode == Mode::Apply && !it.is_empty()) {
-            // For the last record, the source may repeat the lost row in the next batch.
-            lost.extend(last_lost.take());
-            let new = if old.starts_with(REPLACES) { rest.next()? } else { old };
-            let has_moved = key(old).ne(key(new));
-            if !has_moved && arrived.is_empty() && lost.is_empty() {
-                continue;
-            }
-            let (left, taken) = (Vec::from_iter(key(old)), Vec::from_iter(key(new)));
-            let is_other = arrived.remove(&left).is_some_and(|row| row != old.get(1..));
-            lost.remove(&taken);
-            if has_moved {
-                last_lost = is_other.then_some(left);
-                arrived.insert(taken, new.get(1..));
+    pub(super) fn lost_key(&self, lines: &[u8]) -> Option<String> {
+        let mut collisions = KeyCollisions::default();
+        for change in self.changes(lines).take_while(|_| self.mode == Mode::Apply) {
+            let moved = self.moved_from(change);
+            if moved.is_some() || !collisions.is_idle() {
+                let (old, new) = (moved.unwrap_or(change.last), change.last);
+                // The first byte only says what the line does.
+                collisions.note(
+                    KeyedRow { key: &self.key_of(old), row: &old[1..] },
+                    KeyedRow { key: &self.key_of(new), row: &new[1..] },
+                );
             }
         }
-        lost.first().map(|key| String::from_utf8_lossy(&key.join(&b',')).into_owned())
+        collisions.lost_key().map(|key| String::from_utf8_lossy(key).replace('\t', ","))
     }
 
     /// A query for two keys that lines would leave in one row, because only the table finds them

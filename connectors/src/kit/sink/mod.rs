@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod batches;
+pub(crate) mod key_collisions;
 pub(crate) mod lineage;
 mod staged;
 pub(crate) mod state;

@@ -107,6 +107,21 @@ fn the_last_change_of_a_key_counts_also_if_it_repeats_an_insert_or_changes_the_k
 }
 
 #[test]
+fn rows_that_exchange_their_keys_give_one_warning_unless_the_lost_one_comes_again() {
+    let (writer, lake) = (items(), Lake::new(&items().target));
+    let moved =
+        |from, to, name| Change::Update { old: Some(item(from, name)), new: item(to, name) };
+    let exchange = |then| [moved(1, 2, "a"), moved(2, 1, "b"), then, Change::Insert(item(3, "c"))];
+    deliver(&lake, &writer, &exchange(moved(2, 2, "a")));
+    assert_eq!(lake.lines().len(), 3);
+    for warnings in [1, 0] {
+        try_deliver(&lake, &writer, &exchange(Change::Delete(item(4, "")))).unwrap();
+        let said = writer.take_warnings();
+        assert!(said.len() == warnings && said.iter().all(|it| it.contains("key `id` of `a.b`")));
+    }
+}
+
+#[test]
 fn a_batch_that_a_release_has_staged_is_delivered() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released/1bc25d99");
     let read = |part| std::fs::read(format!("{folder}/upserts.{part}")).unwrap();
