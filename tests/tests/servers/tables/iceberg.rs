@@ -229,9 +229,9 @@ fn a_copy_that_was_dropped_while_its_job_was_down_is_not_made_again_in_part() {
     start(&[]).wait_for_err("only later rows");
     python::<()>(&items.services, &["remove", "rows.dropped"]);
     let _ = start(&[]).wait().refused(&["rows.dropped", "was dropped", "--fresh"]);
-    copy(&["--fresh"], "UPDATE items SET user_id = 8 WHERE id = 1");
+    copy(&["--fresh"], r#"TRUNCATE "items copy"; UPDATE items SET user_id = 8 WHERE id = 1"#);
     let mut job = start(&["--fresh", "--narrow"]);
-    job.wait_for_err("has rows from before");
+    job.wait_for_err("`rows.dropped` has rows from before");
     job.wait_for_err("sets `user_id` to null");
 }
 
