@@ -12,9 +12,8 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
 
 use super::plan::{LiveFile, Snapshot, normalize};
-use super::scan::Scan;
+use super::scan::{self, Scan};
 use crate::entry::{ContentFile, PATH_ID, POSITION_ID};
-use crate::storage;
 
 /// The paths that the library gets at once.
 const CHUNK_ROWS: usize = 1_024;
@@ -65,7 +64,7 @@ pub(super) async fn write(
     let data_file = &data.file_path;
     let bytes = encode(data_file, positions).map_err(Failure::stop)?;
     let file = ContentFile::of_deletes(url.clone(), positions.len() as i64, bytes.len(), data_file);
-    storage::create(url, bytes).await.map(|()| file.in_partition(&data.partition))
+    scan::store(url, bytes).await.map(|()| file.in_partition(&data.partition))
 }
 
 /// It writes columns: as staged rows, each position would need a copy of the path.

@@ -7,6 +7,7 @@
 
 mod compaction;
 mod deletes;
+mod file_ends;
 mod key;
 mod listing;
 mod plan;

@@ -4,11 +4,10 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gear_connectors::kit::Failure;
 use gear_parquet::write::{FileWriter, GROUP_BYTES};
 
-use super::FILES_AT_ONCE;
+use super::{FILES_AT_ONCE, scan};
 use crate::data::{Files, columns};
 use crate::entry::ContentFile;
 use crate::partition::PartitionTuple;
-use crate::storage;
 
 /// A file ends with the row group that brings it to this many bytes. It is in memory until then.
 const FILE_BYTES: usize = if cfg!(test) { 2_000 } else { 48 * 1_024 * 1_024 };
@@ -94,7 +93,7 @@ impl<'a> RollingWriter<'a> {
         let (rows, columns) =
             (footer.file_metadata().num_rows(), columns(&self.files.typed, &footer));
         self.stored.push(ContentFile::of_data(url.clone(), rows, bytes.len(), &columns));
-        storage::create(url, bytes).await
+        scan::store(url, bytes).await
     }
 
     /// The files, all of whose rows belong to this partition.

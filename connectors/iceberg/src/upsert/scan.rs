@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::ops::Range;
+use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gear_connectors::internal::avro::Typed;
@@ -10,7 +11,7 @@ use gear_parquet::read::{Projection, Rows, footer_len};
 use gear_parquet::write::FieldId;
 use parquet::file::metadata::RowGroupMetaData;
 
-use super::FILES_AT_ONCE;
+use super::{FILES_AT_ONCE, file_ends};
 use crate::entry::ContentFile;
 use crate::storage;
 
@@ -19,7 +20,7 @@ const END_BYTES: u64 = if cfg!(test) { 600 } else { 128 * 1_024 };
 
 pub(super) struct Scan<'a> {
     file: &'a ContentFile,
-    end: Vec<u8>,
+    end: Arc<[u8]>,
     pub(super) projection: Projection,
 }
 
@@ -30,6 +31,26 @@ fn unreadable(file: &ContentFile, reason: impl Display) -> Failure {
     ))
 }
 
+async fn read_end(file: &ContentFile) -> Result<Vec<u8>, Failure> {
+    let len = file.file_size_in_bytes.unsigned_abs();
+    let last = |bytes| storage::read_range(&file.file_path, len.saturating_sub(bytes)..len);
+    let end = last(END_BYTES).await?;
+    let needed = footer_len(&end).map_err(|it| unreadable(file, it))?;
+    if needed > END_BYTES { last(needed).await } else { Ok(end) }
+}
+
+/// `len` is that of the whole file.
+fn keep_end(url: &str, end: &[u8], len: u64) {
+    let kept = if len <= END_BYTES { len } else { footer_len(end).unwrap_or(len) };
+    file_ends::put(url, &end[end.len().saturating_sub(kept as usize)..]);
+}
+
+/// Stores a file, which the next commit will probably scan.
+pub(super) async fn store(url: String, bytes: Vec<u8>) -> Result<(), Failure> {
+    keep_end(&url, &bytes, bytes.len() as u64);
+    storage::create(url, bytes).await
+}
+
 impl<'a> Scan<'a> {
     /// See [`Projection::new`].
     pub(super) async fn open(
@@ -38,18 +59,17 @@ impl<'a> Scan<'a> {
         ids: &[FieldId],
         names: &[(i32, String)],
     ) -> Result<Self, Failure> {
-        let len = file.file_size_in_bytes.unsigned_abs();
-        let last = |bytes| storage::read_range(&file.file_path, len.saturating_sub(bytes)..len);
-        let mut end = last(END_BYTES).await?;
-        let needed = footer_len(&end).map_err(|it| unreadable(file, it))?;
-        if needed > END_BYTES {
-            end = last(needed).await?;
-        }
+        let known = file_ends::get(&file.file_path);
+        let is_new = known.is_none();
+        let end = if let Some(end) = known { end } else { read_end(file).await?.into() };
         let projection =
             Projection::new(&end, typed, ids, names).map_err(|it| unreadable(file, it))?;
         let rows = projection.row_groups().iter().map(|it| i128::from(it.num_rows()).abs());
         if rows.sum::<i128>() != file.record_count.into() {
             return Err(unreadable(file, "it does not have as many rows as its manifest says"));
+        }
+        if is_new {
+            keep_end(&file.file_path, &end, file.file_size_in_bytes.unsigned_abs());
         }
         Ok(Self { file, end, projection })
     }
