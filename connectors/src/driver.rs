@@ -73,7 +73,7 @@ impl Default for Registry {
     fn default() -> Self {
         let mut registry = Self::empty();
         crate::kafka::drivers().into_iter().flatten().for_each(|driver| registry.add(driver));
-        registry.add(Arc::new(crate::files::sink::batched::WholeFiles(None)));
+        registry.add(Arc::new(crate::files::sink::batched::WholeFiles));
         registry
     }
 }

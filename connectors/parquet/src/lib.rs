@@ -1,6 +1,6 @@
-//! Parquet. The crate `parquet` knows the file, its encodings and its compressions. Between its
-//! columns and a job's type, each row is a value of Avro: a sink stages rows in this form, and a
-//! source so gets the same conversions of times and decimals, and the same messages.
+//! Parquet. The crate `parquet` knows the footer and the headers of pages, and this package the
+//! values in them. Between the columns and a job's type, each row is a value of Avro, so both
+//! formats have the same conversions of times and decimals, and the same messages.
 //!
 //! `gear-node` offers this package as a part of its module `files`.
 
@@ -13,10 +13,12 @@ mod flat;
 mod follow;
 mod footer;
 mod hive;
+mod hybrid;
 mod pages;
 #[doc(hidden)]
 pub mod read;
 mod reader;
+mod sink;
 mod source;
 mod tables;
 #[cfg(test)]
@@ -26,7 +28,6 @@ pub mod write;
 
 use gear_connectors::Format;
 use gear_connectors::files::FilesSink;
-use gear_connectors::internal::Compression;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::encode;
 use gear_core::api::Record;
@@ -61,17 +62,8 @@ pub fn parquet<T: Record>(folder: impl Into<String>) -> FilesSink<T>
 where
     for<'a> T::View<'a>: Serialize + Deserialize<'a>,
 {
-    let format = |plan| Format::<T>::new(move |view, out: &mut Vec<u8>| encode(&plan, &view, out));
-    FilesSink::of_rows(folder.into(), format, Typed::written::<T>(), pack).suffix(".parquet")
-}
-
-/// Makes a file of staged rows.
-fn pack(
-    typed: &Typed,
-    path: &str,
-    compression: Option<Compression>,
-    rows: &[&[u8]],
-) -> Result<Vec<u8>, String> {
-    let made = write::file(typed, &[], &hive::redundant(typed, path, rows), compression, rows);
-    made.map(|(content, _)| content).map_err(|error| error.to_string())
+    let format =
+        |plan| Format::<T>::by_ref(move |view, out: &mut Vec<u8>| encode(&plan, view, out));
+    FilesSink::of_rows(folder.into(), format, Typed::written::<T>(), &sink::ParquetFiles)
+        .suffix(".parquet")
 }

@@ -176,7 +176,7 @@ impl Found<'_> {
 }
 
 /// The fields, items, keys and values inside a type. Each has an id.
-fn ids_in(typed: &Typed) -> usize {
+pub(crate) fn ids_in(typed: &Typed) -> usize {
     match typed.required() {
         Typed::List(items) => 1 + ids_in(items),
         Typed::Map(values) => 2 + ids_in(values),
@@ -284,7 +284,8 @@ impl Builder<'_> {
             (Typed::Uuid, Part::Bytes, _) => typed.fixed_len().map(Conversion::Fixed),
             (Typed::Double, Part::Float, _) => Some(Conversion::Double),
             (Typed::Boolean, Part::Boolean, _)
-            | (Typed::Int | Typed::Date | Typed::Long, Part::Int, _)
+            | (Typed::Byte | Typed::Int | Typed::Date | Typed::Long, Part::Int, _)
+            | (Typed::Unsigned, Part::Unsigned, _)
             | (Typed::Long | Typed::Time, Part::Long, _)
             | (Typed::Float, Part::Float, _)
             | (Typed::Double, Part::Double, _)

@@ -47,7 +47,8 @@ impl<T: Record> Format<T> {
     }
 
     /// The same for a closure that leaves the record to the engine, which reuses its allocations.
-    pub(crate) fn by_ref(
+    #[doc(hidden)]
+    pub fn by_ref(
         call: impl for<'a> Fn(&T::View<'a>, &mut Vec<u8>) + Send + Sync + 'static,
     ) -> Self {
         Self { call: Arc::new(Call::ByRef(Box::new(call))), header: None, check: Check::Nothing }
@@ -103,6 +104,11 @@ impl<T: Record> Format<T> {
             Call::ByRef(call) => call(&view, out),
         }
         self.check_line(begin, out, io);
+    }
+
+    #[inline]
+    pub(crate) fn takes_references(&self) -> bool {
+        matches!(*self.call, Call::ByRef(_))
     }
 
     /// As [`Self::write`]. False if the format needs the record itself.

@@ -7,7 +7,9 @@ pub mod http;
 pub mod tombstone;
 
 pub use crate::files::arrivals::Arrivals;
-pub use crate::files::sink::batched::Compression;
+#[cfg(feature = "rows")]
+pub use crate::files::sink::batched::RowFiles;
+pub use crate::files::sink::batched::{BLOCK_BYTES, BLOCK_ROWS, BlockEncoder, Compression};
 pub use crate::files::sink::own_folders::leave_out;
 pub use crate::files::text::access::bytes_at;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]

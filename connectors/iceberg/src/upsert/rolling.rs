@@ -75,11 +75,11 @@ impl<'a> RollingWriter<'a> {
                 bytes += row.len();
                 group.push(row);
             }
-            let file = match self.open.take() {
-                Some(mut file) => file.write(&group).map(|()| file),
-                None => FileWriter::new(&self.files.typed, &self.files.ids, &[], None, &group),
-            };
-            if self.open.insert(file.map_err(Failure::stop)?).bytes() >= self.sizes.file {
+            let begin = || FileWriter::new(&self.files.typed, &self.files.ids, &[], None);
+            let file = self.open.take().map_or_else(begin, Ok).map_err(Failure::stop)?;
+            let file = self.open.insert(file);
+            file.write(&[], &group).map_err(Failure::stop)?;
+            if file.bytes() >= self.sizes.file {
                 self.roll().await?;
             }
         }

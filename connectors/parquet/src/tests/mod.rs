@@ -7,7 +7,7 @@ mod warehouse;
 
 use std::collections::BTreeMap;
 
-use gear_connectors::internal::SplitMix;
+use gear_connectors::internal::{Compression, RowFiles as _, SplitMix};
 use gear_connectors::model::ModelDisk;
 use gear_core::api::Owned;
 use gear_core::api::record::Meta;
@@ -64,7 +64,7 @@ fn file<T: Serialize + DeserializeOwned>(
     let (plan, mut rows) = (typed.plan(), vec![Vec::new(); records.len()]);
     records.iter().zip(&mut rows).for_each(|(record, row)| encode(&plan, record, row));
     let rows: Vec<&[u8]> = rows.iter().map(Vec::as_slice).collect();
-    pack(&typed, "", compression, &rows).unwrap()
+    sink::ParquetFiles.file(&typed, "", compression, &[], &rows).unwrap()
 }
 
 /// Reads all records, and starts again from the positions after each `stride` of them. A record

@@ -66,7 +66,7 @@ fn a_column_is_left_to_its_folder_only_if_it_can_be_read_back() {
         let (path, mut row, disk) = (format!("in/{folder}/a"), Vec::new(), &mut ModelDisk::new(0));
         encode(&typed.plan(), &sale, &mut row);
         assert_eq!(hive::redundant(&typed, &path, &[&row]), omitted);
-        disk.put(&path, pack(&typed, &path, None, &[&row]).unwrap());
+        disk.put(&path, sink::ParquetFiles.file(&typed, &path, None, &[], &[&row]).unwrap());
         assert_eq!(read_from(&parquet_source(["in"]), disk, 9), Ok(vec![sale]));
     }
 }

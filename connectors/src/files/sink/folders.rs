@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write as _};
 use std::sync::Arc;
 
-use gear_core::api::driver::Driver;
 use gear_core::api::files::NoFiles;
 use gear_core::api::sink::{
     Answered, ObjectRef, Sink, SinkConnector, SinkContext, SinkTask, Waiting,
@@ -83,10 +82,6 @@ impl<T: Record, F: Faults> SinkConnector for FoldersSink<T, F> {
 
     fn kind(&self) -> Option<&'static str> {
         self.files.kind()
-    }
-
-    fn driver(&self) -> Option<Arc<dyn Driver>> {
-        self.files.driver()
     }
 
     fn sink(&self, task: &SinkTask) -> FoldersWriter<T, F> {
@@ -272,6 +267,11 @@ impl<T: Record, F: Faults> Sink for FoldersWriter<T, F> {
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String> {
         self.write_with_files(meta, view, cx, &mut NoFiles)
+    }
+
+    #[inline]
+    fn write_ref(&mut self, view: &T::View<'_>, cx: &mut SinkContext<'_>) -> bool {
+        self.root.protocol.write_ahead_log().is_some() && self.root.write_ref(view, cx)
     }
 
     fn write_with_files(

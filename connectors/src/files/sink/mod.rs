@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gear_core::api::Record;
-use gear_core::api::driver::Driver;
 use gear_core::api::sink::{SinkConnector, SinkTask};
 use gear_core::effect::IoRequest;
 
@@ -19,7 +18,7 @@ use crate::fs::output_folders::OutputFolder;
 use crate::fs::{self, capabilities, receipts};
 use crate::kit::sink::state::SinkState as BatchSinkState;
 use at_most_once::Direct;
-use batched::{Batched, Compression, Pack, Packing, Plan};
+use batched::{Batched, Compression, Packing, Plan};
 use state::{Names, SinkState};
 use writer::Protocol;
 #[cfg(feature = "rows")]
@@ -59,7 +58,6 @@ pub struct FilesSink<T: Record, F: Faults = NoFaults> {
     roll_after: Option<Duration>,
     format: Format<T>,
     packing: Packing,
-    pack: Option<Pack>,
     /// Makes the format for rows of another schema.
     row_format: Option<fn(Plan) -> Format<T>>,
     faults: PhantomData<fn() -> F>,
@@ -75,34 +73,24 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
             Names { folder: folder.to_owned(), prefix: "part".to_owned(), suffix: String::new() };
         let output = OutputFolder::new(&names.folder, &names.prefix, false);
         let (roll_bytes, packing) = (ROLL_BYTES_DEFAULT, Packing::default());
-        let (roll_after, pack, faults) = (None, None, PhantomData);
-        Self {
-            names,
-            output,
-            roll_bytes,
-            roll_after,
-            format,
-            packing,
-            pack,
-            row_format: None,
-            faults,
-        }
+        let (roll_after, faults) = (None, PhantomData);
+        Self { names, output, roll_bytes, roll_after, format, packing, row_format: None, faults }
     }
 
-    /// A sink that stages rows of this schema, and whose files `pack` makes of them.
+    /// A sink that stages rows of this schema, and whose files `files` makes of them.
     #[cfg(feature = "rows")]
     #[doc(hidden)]
     pub fn of_rows(
         folder: String,
         format: fn(Plan) -> Format<T>,
         typed: Result<Typed, String>,
-        pack: Pack,
+        files: &'static dyn batched::RowFiles,
     ) -> Self {
+        batched::register(files);
         let schema = Some(typed.map(|typed| Columns { typed, omits_partitions: true }.encode()));
         let (packing, plain) =
             (Packing { compression: None, schema }, Self::new(folder, format(Plan::default())));
-        Self { packing, pack: Some(pack), row_format: Some(format), ..plain }
-            .with_columns(|_| Ok(()))
+        Self { packing, row_format: Some(format), ..plain }.with_columns(|_| Ok(()))
     }
 
     /// Converts a field to a type of Parquet that Rust lacks: `date`, `uuid`, or a decimal such as
@@ -214,21 +202,9 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
     /// The same sink with other seeded bugs, for a simulator.
     #[must_use]
     pub fn with_faults<G: Faults>(self) -> FilesSink<T, G> {
-        let Self {
-            names, output, roll_bytes, roll_after, format, packing, pack, row_format, ..
-        } = self;
+        let Self { names, output, roll_bytes, roll_after, format, packing, row_format, .. } = self;
         let faults = PhantomData;
-        FilesSink {
-            names,
-            output,
-            roll_bytes,
-            roll_after,
-            format,
-            packing,
-            pack,
-            row_format,
-            faults,
-        }
+        FilesSink { names, output, roll_bytes, roll_after, format, packing, row_format, faults }
     }
 }
 
@@ -246,10 +222,6 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
 
     fn kind(&self) -> Option<&'static str> {
         Some(if self.is_batched() { "whole files" } else { "files" })
-    }
-
-    fn driver(&self) -> Option<Arc<dyn Driver>> {
-        self.pack.map(|pack| Arc::new(batched::WholeFiles(Some(pack))) as _)
     }
 
     fn sink(&self, task: &SinkTask) -> FilesWriter<T, F> {

@@ -166,8 +166,10 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
 
     #[inline]
     fn write_ref(&mut self, view: &T::View<'_>, cx: &mut SinkContext<'_>) -> bool {
-        self.protocol.write_ahead_log().is_none()
-            && self.append(cx, |format, out, io| format.write_ref(view, out, io))
+        match &mut self.protocol {
+            Protocol::WriteAhead(batched) => batched.write_ref(view, cx),
+            _ => self.append(cx, |format, out, io| format.write_ref(view, out, io)),
+        }
     }
 
     fn idle(&mut self, cx: &mut SinkContext<'_>) {
@@ -207,7 +209,7 @@ impl<T: Record, F: Faults> Sink for FilesWriter<T, F> {
     }
 
     fn waiting(&self) -> Waiting {
-        self.protocol.write_ahead_log().map(|it| it.batches.waiting()).unwrap_or_default()
+        self.protocol.write_ahead_log().map(Batched::waiting).unwrap_or_default()
     }
 
     fn commit(&mut self, epoch: Epoch, cx: &mut SinkContext<'_>) -> Result<(), String> {

@@ -283,6 +283,10 @@ impl<F: Faults> Batches<F> {
         self.has_room
     }
 
+    pub(crate) const fn has_open_batch(&self) -> bool {
+        self.open_bytes > 0 || self.buffered > 0
+    }
+
     /// Where to append a record. It counts only after [`Self::note_record`].
     #[inline]
     pub(crate) fn buffer(&mut self) -> &mut Vec<u8> {

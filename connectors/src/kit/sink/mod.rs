@@ -310,7 +310,13 @@ impl<W: Writer, F: Faults> Sink for KitWriter<W, F> {
         view: <W::In as Record>::View<'_>,
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String> {
-        match self.writer.encode(&view, self.batches.buffer()) {
+        self.write_ref(&view, cx);
+        Ok(())
+    }
+
+    #[inline]
+    fn write_ref(&mut self, view: &<W::In as Record>::View<'_>, cx: &mut SinkContext<'_>) -> bool {
+        match self.writer.encode(view, self.batches.buffer()) {
             Ok(()) => {
                 if cx.io.is_replaying() && std::mem::take(&mut self.warns_of_replay) {
                     cx.io.warn(REPLAY_IS_OUT_OF_ORDER.into());
@@ -324,7 +330,7 @@ impl<W: Writer, F: Faults> Sink for KitWriter<W, F> {
                 cx.io.refuse(reason);
             }
         }
-        Ok(())
+        true
     }
 
     fn prepare(

@@ -7,7 +7,7 @@ use gear_core::api::Files;
 use gear_core::api::driver::{Connection, Driver};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
-use super::layout::{Layout, Pack};
+use super::layout::{Layout, StagedFile};
 use super::publisher::Publisher;
 use crate::fs::local::mounts::mount_point;
 use crate::fs::{AnyPerformer, capabilities, index_of, io_error, readers};
@@ -19,9 +19,8 @@ pub(crate) const SERVICE: &str = "whole files";
 /// The files that are made before they are uploaded side by side.
 const FILES_AT_ONCE: usize = 16;
 
-/// The driver. Each process has one for text, and a sink of Parquet replaces it with one that also
-/// knows that format.
-pub(crate) struct WholeFiles(pub(crate) Option<Pack>);
+/// The driver. Each process has one.
+pub(crate) struct WholeFiles;
 
 impl Driver for WholeFiles {
     fn name(&self) -> &str {
@@ -31,7 +30,7 @@ impl Driver for WholeFiles {
     fn connect(&self) -> Option<Box<dyn Connection>> {
         // The sink warns if calls fail.
         let performer = AnyPerformer::new(drop, Arc::default());
-        Some(Box::new(Writer { performer, files: readers(None, drop), pack: self.0 }))
+        Some(Box::new(Writer { performer, files: readers(None, drop) }))
     }
 }
 
@@ -48,14 +47,13 @@ fn stop(path: &str) -> impl Fn(String) -> IoError {
 pub(crate) fn as_text(command: &[u8], body: &[u8]) -> Result<Vec<(String, Vec<u8>)>, IoError> {
     let (layout, Some(batch)) = decode(command, body)? else { return Ok(Vec::new()) };
     let files = layout.files(&batch).map_err(stop(SERVICE))?.into_iter();
-    let texts = files.map(|(path, records)| Ok((path, layout.text(&records)?)));
+    let texts = files.map(|file| layout.text(&file).map(|text| (file.path, text)));
     texts.collect::<Result<_, String>>().map_err(stop(SERVICE))
 }
 
 struct Writer {
     performer: AnyPerformer,
     files: Vec<Box<dyn Files + Send>>,
-    pack: Option<Pack>,
 }
 
 impl Connection for Writer {
@@ -86,10 +84,10 @@ impl Connection for Writer {
 
 impl Writer {
     fn deliver(&mut self, layout: &Layout, batch: &Batch<'_>) -> Result<(), IoError> {
-        let (names, packer) = (&layout.names, self.pack);
+        let names = &layout.names;
         let files = layout.files(batch).map_err(stop(&names.folder))?;
-        let pack = |(path, records): &(String, Vec<&[u8]>)| {
-            Ok((path.clone(), layout.pack(path, records, packer).map_err(stop(path))?))
+        let pack = |file: &StagedFile<'_>| {
+            Ok((file.path.clone(), layout.pack(file).map_err(stop(&file.path))?))
         };
         if !capabilities(&names.folder).renames {
             return files.chunks(FILES_AT_ONCE).try_for_each(|files| {
@@ -99,7 +97,7 @@ impl Writer {
         let Self { performer, files: readers, .. } = self;
         let perform = &mut |request: &IoRequest| performer.perform(request);
         let reader = &mut *readers[index_of(&names.folder)];
-        let paths: Vec<&str> = files.iter().map(|(path, _)| path.as_str()).collect();
+        let paths: Vec<&str> = files.iter().map(|file| file.path.as_str()).collect();
         let mut publisher = Publisher { names, batch: batch.id, perform, files: reader };
         publisher.publish(&paths, random(), &|number| pack(&files[number]).map(|(_, it)| it))
     }

@@ -1,20 +1,22 @@
 //! How the records of a batch are staged, and how they become files.
 //!
 //! Each record is its folder (only if records choose one), and then its bytes. Both have their
-//! length before them, in four bytes.
+//! length before them, in four bytes. No record is empty, so from version 2 on an empty one says
+//! that a [block](super::blocks) follows.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use serde::{Deserialize, Serialize};
 
+use super::rows;
 use crate::files::sink::state::Names;
 use crate::kit::Batch;
 use crate::versioned;
-pub(crate) use rows::Pack;
 
 const TAG: u8 = b'W';
 const VERSION: u8 = 1;
+const VERSION_WITH_BLOCKS: u8 = 2;
 const WHAT: &str = "the staged output of a file sink";
 const LEN_BYTES: usize = size_of::<u32>();
 
@@ -41,6 +43,8 @@ pub(super) struct Layout {
     pub(super) is_divided: bool,
     pub(super) header: Vec<u8>,
     pub(super) packing: Packing,
+    #[serde(skip)]
+    pub(super) has_blocks: bool,
 }
 
 /// Appends a record that `write` makes. False if it has made nothing.
@@ -62,17 +66,34 @@ pub(super) fn append(
     len > 0
 }
 
-/// Takes a folder or a record from the front.
+/// Appends a block that `write` makes.
+pub(super) fn append_block(
+    out: &mut Vec<u8>,
+    write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
+) -> Result<(), String> {
+    let mut written = Ok(());
+    append(out, None, |_| {});
+    append(out, None, |out| written = write(out));
+    written
+}
+
+/// Takes a folder, a record or a block from the front.
 #[inline]
-fn take<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(super) fn take<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (len, behind) = rest.split_first_chunk::<LEN_BYTES>()?;
     let (taken, behind) = behind.split_at_checked(u32::from_le_bytes(*len) as usize)?;
     *rest = behind;
     Some(taken)
 }
 
-/// The path and the records of a file.
-pub(super) type File<'a> = (String, Vec<&'a [u8]>);
+/// What a batch has for one file.
+#[derive(Default)]
+pub(super) struct StagedFile<'a> {
+    pub(super) path: String,
+    pub(super) blocks: Vec<&'a [u8]>,
+    /// Those behind the last block.
+    pub(super) records: Vec<&'a [u8]>,
+}
 
 impl Layout {
     pub(super) fn new(mut names: Names, packing: Packing) -> Self {
@@ -84,49 +105,53 @@ impl Layout {
         if !names.suffix.ends_with(ending) {
             names.suffix.push_str(ending);
         }
-        Self { names, is_divided: false, header: Vec::new(), packing }
+        Self { names, is_divided: false, header: Vec::new(), packing, has_blocks: false }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        versioned::encode(TAG, VERSION, self).expect("postcard encodes texts and bytes")
+        let version = if self.has_blocks { VERSION_WITH_BLOCKS } else { VERSION };
+        versioned::encode(TAG, version, self).expect("postcard encodes texts and bytes")
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        versioned::decode(TAG, VERSION, WHAT, bytes)
+        let has_blocks = bytes.get(1) > Some(&VERSION);
+        let version = if has_blocks { VERSION_WITH_BLOCKS } else { VERSION };
+        Ok(Self { has_blocks, ..versioned::decode(TAG, version, WHAT, bytes)? })
     }
 
     /// The files of a batch.
-    pub(super) fn files<'a>(&self, batch: &Batch<'a>) -> Result<Vec<File<'a>>, String> {
-        let (mut rest, mut folders) = (batch.bytes, BTreeMap::<&[u8], Vec<&[u8]>>::new());
+    pub(super) fn files<'a>(&self, batch: &Batch<'a>) -> Result<Vec<StagedFile<'a>>, String> {
+        let (mut rest, mut folders) = (batch.bytes, BTreeMap::<&[u8], StagedFile<'a>>::new());
         while !rest.is_empty() {
             let folder = if self.is_divided { take(&mut rest) } else { Some(&[][..]) };
             let taken = folder.zip(take(&mut rest));
             let (folder, record) = taken.ok_or_else(|| versioned::damaged(WHAT))?;
-            folders.entry(folder).or_default().push(record);
+            let file = folders.entry(folder).or_default();
+            if record.is_empty() && self.has_blocks {
+                file.blocks.push(take(&mut rest).ok_or_else(|| versioned::damaged(WHAT))?);
+                file.records.clear();
+            } else {
+                file.records.push(record);
+            }
         }
-        let file = |(folder, records): (&[u8], _)| {
+        let file = |(folder, file): (&[u8], _)| {
             let mut names = self.names.clone();
             if self.is_divided {
                 names.prefix = format!("{}/{}", String::from_utf8_lossy(folder), names.prefix);
             }
-            (names.whole(batch.id), records)
+            StagedFile { path: names.whole(batch.id), ..file }
         };
         Ok(folders.into_iter().map(file).collect())
     }
 
     /// The content of a file.
-    pub(super) fn pack(
-        &self,
-        path: &str,
-        records: &[&[u8]],
-        pack: Option<Pack>,
-    ) -> Result<Vec<u8>, String> {
+    pub(super) fn pack(&self, file: &StagedFile<'_>) -> Result<Vec<u8>, String> {
         let Packing { compression, schema } = &self.packing;
         if let Some(schema) = schema {
-            let below = path.strip_prefix(&self.names.folder).filter(|_| self.is_divided);
-            return rows::pack(schema.as_ref()?, below.unwrap_or(""), *compression, records, pack);
+            let below = file.path.strip_prefix(&self.names.folder).filter(|_| self.is_divided);
+            return rows::pack(schema.as_ref()?, below.unwrap_or(""), *compression, file);
         }
-        let text = self.text(records)?;
+        let text = self.text(file)?;
         Ok(match compression {
             None => text,
             Some(Compression::Gzip) => {
@@ -147,92 +172,15 @@ impl Layout {
     }
 
     /// The content of a file without compression, and with rows of Parquet as lines of JSON.
-    pub(super) fn text(&self, records: &[&[u8]]) -> Result<Vec<u8>, String> {
+    pub(super) fn text(&self, file: &StagedFile<'_>) -> Result<Vec<u8>, String> {
         if let Some(schema) = &self.packing.schema {
-            return rows::as_json(schema.as_ref()?, records);
+            return rows::as_json(schema.as_ref()?, file);
         }
+        let records = &file.records;
         let len = self.header.len() + records.iter().map(|record| record.len()).sum::<usize>();
         let mut text = Vec::with_capacity(len);
         text.extend_from_slice(&self.header);
         records.iter().for_each(|record| text.extend_from_slice(record));
         Ok(text)
-    }
-}
-
-/// The process lacks the driver that a sink of Parquet brings.
-const NO_PACKER: &str = "output for Parquet waits, and no sink of this job can write it. If the \
-    job was changed, run its earlier version until the files are written. A connector that wraps \
-    the sink must pass on its `driver`";
-
-/// Rows that are staged as values of Avro.
-#[cfg(feature = "rows")]
-pub(super) mod rows {
-    use super::{Compression, NO_PACKER, versioned};
-    pub(crate) use crate::formats::avro::plan::Plan;
-    use crate::formats::avro::typed::Typed;
-    use crate::formats::avro::value;
-
-    /// Makes a file of rows, without the columns that the folders of a path have.
-    pub(crate) type Pack =
-        fn(&Typed, &str, Option<Compression>, &[&[u8]]) -> Result<Vec<u8>, String>;
-
-    /// What the files have.
-    #[derive(serde::Serialize)]
-    pub(crate) struct Columns {
-        pub(crate) typed: Typed,
-        /// The release 137cd92b has saved only the schema, and ignores what follows it.
-        pub(crate) omits_partitions: bool,
-    }
-
-    impl Columns {
-        pub(crate) fn encode(&self) -> Vec<u8> {
-            postcard::to_allocvec(self).expect("postcard encodes a schema")
-        }
-
-        pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-            let (typed, rest) = postcard::take_from_bytes(bytes)
-                .map_err(|_| versioned::damaged("a staged schema"))?;
-            Ok(Self { typed, omits_partitions: rest == [1] })
-        }
-    }
-
-    pub(super) fn pack(
-        schema: &[u8],
-        path: &str,
-        compression: Option<Compression>,
-        rows: &[&[u8]],
-        pack: Option<Pack>,
-    ) -> Result<Vec<u8>, String> {
-        let Columns { typed, omits_partitions } = Columns::decode(schema)?;
-        pack.ok_or(NO_PACKER)?(&typed, if omits_partitions { path } else { "" }, compression, rows)
-    }
-
-    pub(super) fn as_json(schema: &[u8], rows: &[&[u8]]) -> Result<Vec<u8>, String> {
-        let (plan, mut text) = (Columns::decode(schema)?.typed.plan(), Vec::new());
-        for row in rows {
-            let row = value::decode::<serde_json::Value>(&plan, row, false);
-            text.extend(row.map_err(|error| error.to_string())?.to_string().bytes().chain([b'\n']));
-        }
-        Ok(text)
-    }
-}
-
-#[cfg(not(feature = "rows"))]
-pub(super) mod rows {
-    pub(crate) type Pack = std::convert::Infallible;
-    pub(crate) type Plan = std::convert::Infallible;
-
-    pub(super) fn pack(
-        schema: &[u8],
-        _: &str,
-        _: Option<super::Compression>,
-        rows: &[&[u8]],
-        _: Option<Pack>,
-    ) -> Result<Vec<u8>, String> {
-        as_json(schema, rows)
-    }
-
-    pub(super) fn as_json(_: &[u8], _: &[&[u8]]) -> Result<Vec<u8>, String> {
-        Err(super::NO_PACKER.into())
     }
 }

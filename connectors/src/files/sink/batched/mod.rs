@@ -5,15 +5,18 @@
 //! folder. The name of a file has the id of the batch, so an object that exists is done. A file
 //! that can be renamed is done if its batch has a receipt: see [`publisher`].
 
+mod blocks;
 mod driver;
 mod layout;
 mod publisher;
+#[cfg(feature = "rows")]
+mod rows;
 
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gear_core::api::sink::{Pending, SinkContext, SinkTask};
+use gear_core::api::sink::{IoQueue, Pending, SinkContext, SinkTask, Waiting};
 use gear_core::api::{Files, Record};
 use gear_core::id::Epoch;
 
@@ -26,13 +29,45 @@ use crate::format::Format;
 use crate::fs::capabilities;
 use crate::kit::sink::batches::{Batches, Batching};
 use crate::kit::sink::state::SinkState as BatchSinkState;
+use blocks::BlockStaging;
+pub use blocks::{BLOCK_BYTES, BLOCK_ROWS, BlockEncoder};
 pub(crate) use driver::{SERVICE, WholeFiles, as_text};
 pub use layout::Compression;
 use layout::Layout;
+pub(crate) use layout::Packing;
+pub(crate) use rows::Plan;
 #[cfg(feature = "rows")]
-pub(crate) use layout::rows::Columns;
-pub(crate) use layout::{Pack, Packing, rows::Plan};
+pub use rows::RowFiles;
+#[cfg(feature = "rows")]
+pub(crate) use rows::{Columns, register};
 
+#[cfg(not(feature = "rows"))]
+mod rows {
+    use super::layout::StagedFile;
+    use super::{BlockEncoder, Compression, NO_PARQUET};
+
+    pub(crate) type Plan = std::convert::Infallible;
+
+    pub(super) fn encoder(_: &[u8]) -> Option<Box<dyn BlockEncoder>> {
+        None
+    }
+
+    pub(super) fn pack(
+        schema: &[u8],
+        _: &str,
+        _: Option<Compression>,
+        file: &StagedFile<'_>,
+    ) -> Result<Vec<u8>, String> {
+        as_json(schema, file)
+    }
+
+    pub(super) fn as_json(_: &[u8], _: &StagedFile<'_>) -> Result<Vec<u8>, String> {
+        Err(NO_PARQUET.into())
+    }
+}
+
+const NO_PARQUET: &str = "output for Parquet waits, and no sink of this job can write it. If the \
+    job was changed, run its earlier version until the files are written";
 /// Default age at which a file is closed.
 const ROLL_AFTER_DEFAULT: Duration = Duration::from_secs(60);
 /// A task remembers this many folders that records may choose. With more, it ends its batch, which
@@ -60,6 +95,8 @@ pub(super) struct Batched<T: Record, F> {
     layout: Layout,
     format: Format<T>,
     division: Option<Division<T>>,
+    /// Only for Parquet in one folder: other rows are divided when they are delivered.
+    blocks: Option<BlockStaging>,
 }
 
 /// The folders that records choose.
@@ -82,7 +119,9 @@ impl<T: Record, F: Faults> Batched<T, F> {
             age: sink.roll_after.unwrap_or(ROLL_AFTER_DEFAULT),
         };
         let batches = Batches::new(batching, layout.encode(), task);
-        Self { batches, layout, format: sink.format.clone(), division: None }
+        let encoder = sink.packing.schema.iter().flatten().find_map(|it| rows::encoder(it));
+        let blocks = encoder.map(|encoder| BlockStaging::new(encoder, sink.roll_bytes));
+        Self { batches, layout, format: sink.format.clone(), division: None, blocks }
     }
 
     /// Lets records choose their folders.
@@ -90,7 +129,7 @@ impl<T: Record, F: Faults> Batched<T, F> {
         let (admission, admitted) = (Admission::new(&self.layout.names), HashSet::new());
         let folder = String::new();
         self.division = Some(Division { choose, admission, admitted, folder, last: None });
-        self.layout.is_divided = true;
+        (self.layout.is_divided, self.blocks) = (true, None);
     }
 
     #[inline]
@@ -100,24 +139,46 @@ impl<T: Record, F: Faults> Batched<T, F> {
         cx: &mut SinkContext<'_>,
         files: &mut dyn Files,
     ) {
-        let mut folder = None;
-        if let Some(division) = &mut self.division {
-            division.folder.clear();
-            (division.choose)(&view, &mut division.folder);
-            if division.last.as_ref() != Some(&division.folder) {
-                if division.admitted.len() >= FOLDERS_MAX {
-                    division.admitted.clear();
-                    self.batches.close(cx);
-                }
-                if !division.admit(cx, files) {
-                    return;
-                }
+        if let Some(division) = &mut self.division
+            && !division.chooses_last(&view)
+        {
+            if division.admitted.len() >= FOLDERS_MAX {
+                division.admitted.clear();
+                self.batches.close(cx);
             }
-            folder = Some(division.folder.as_str());
+            if !division.admit(cx, files) {
+                return;
+            }
         }
-        let write = |out: &mut Vec<u8>| self.format.write(view, out, cx.io);
-        if layout::append(self.batches.buffer(), folder, write) {
-            self.batches.note_record(cx);
+        self.append(cx, |format, out, io| format.write(view, out, io));
+    }
+
+    /// See [`gear_core::api::Sink::write_ref`]. A new folder needs [`Self::write`] too.
+    #[inline]
+    pub(super) fn write_ref(&mut self, view: &T::View<'_>, cx: &mut SinkContext<'_>) -> bool {
+        let is_admitted =
+            |it: &mut Division<T>| it.chooses_last(view) || it.admitted.contains(&it.folder);
+        let can = self.format.takes_references() && self.division.as_mut().is_none_or(is_admitted);
+        if can {
+            self.append(cx, |format, out, io| _ = format.write_ref(view, out, io));
+        }
+        can
+    }
+
+    #[inline]
+    fn append(
+        &mut self,
+        cx: &mut SinkContext<'_>,
+        write: impl FnOnce(&Format<T>, &mut Vec<u8>, &mut IoQueue),
+    ) {
+        let Self { batches, format, division, blocks, .. } = self;
+        let out = blocks.as_mut().map_or_else(|| batches.buffer(), BlockStaging::buffer);
+        let folder = division.as_ref().map(|it| it.folder.as_str());
+        if layout::append(out, folder, |out| write(format, out, cx.io)) {
+            match blocks {
+                Some(blocks) => blocks.note_record(batches, cx),
+                None => batches.note_record(cx),
+            }
         }
     }
 
@@ -129,12 +190,30 @@ impl<T: Record, F: Faults> Batched<T, F> {
     ) -> Result<Vec<u8>, String> {
         // A format may have learnt it from its first record.
         self.format.header().clone_into(&mut self.layout.header);
+        self.layout.has_blocks = self.blocks.as_ref().is_some_and(|it| it.has_made_blocks);
         self.batches.layout = self.layout.encode();
-        self.batches.prepare(epoch, last, cx)
+        self.blocks.iter_mut().for_each(|it| it.stage_rows(&mut self.batches, cx));
+        let state = self.batches.prepare(epoch, last, cx);
+        self.blocks.iter_mut().for_each(|it| it.follow(&self.batches));
+        state
+    }
+
+    pub(super) fn waiting(&self) -> Waiting {
+        let mut waiting = self.batches.waiting();
+        self.blocks.iter().for_each(|it| it.add_to(&mut waiting));
+        waiting
     }
 }
 
 impl<T: Record> Division<T> {
+    /// Lets a record choose the present folder. True if that was the last one to be admitted.
+    #[inline]
+    fn chooses_last(&mut self, view: &T::View<'_>) -> bool {
+        self.folder.clear();
+        (self.choose)(view, &mut self.folder);
+        self.last.as_ref() == Some(&self.folder)
+    }
+
     /// True if a record may choose the present folder. Otherwise the record is refused.
     fn admit(&mut self, cx: &mut SinkContext<'_>, files: &mut dyn Files) -> bool {
         if !self.admitted.contains(&self.folder) {
