@@ -1,4 +1,4 @@
-//! Files of Parquet are read or refused, in bounded memory.
+//! Files of Parquet, values of pages and staged blocks are read or refused, in bounded memory.
 
 use std::panic::{set_hook, take_hook};
 
@@ -41,6 +41,8 @@ pub fn run(bytes: &[u8]) {
     let steps = (0..STEPS).map_while(|_| reader.advance(&mut cx).ok());
     steps.take_while(|advance| *advance != Advance::End).for_each(drop);
     let _ = read_as_table(bytes);
+    gear_parquet::fuzzing::decode_as_values(bytes);
+    gear_parquet::fuzzing::deliver_as_block(bytes);
     hook.into_iter().for_each(set_hook);
 }
 

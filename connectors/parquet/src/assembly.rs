@@ -38,8 +38,8 @@ pub(crate) struct Assembly {
     pub(crate) leaves: Vec<usize>,
     /// Set if the type is a struct.
     pub(crate) selection: Option<Selection<Origin>>,
-    /// The plain columns, which the quick way leaves where they are.
-    pub(crate) plain: Vec<usize>,
+    /// The quick way takes all fields from their columns.
+    is_plain: bool,
     /// A field that gets the text `NULL` from a folder, which may have meant null.
     pub(crate) null_as_text: Option<String>,
     fields: Vec<(Node, Origin)>,
@@ -95,14 +95,13 @@ impl Assembly {
                 names.join(", ").escape_debug()
             ));
         }
-        let (mut origins, mut plain) = (Vec::new(), Vec::new());
+        let (mut origins, mut plain) = (Vec::new(), 0);
         for (field, node) in fields.iter().zip(&nodes) {
             let typed = typed_of(typed.as_ref(), &field.name);
             let found = node.plain(&builder.plan, field.part, typed);
-            let converted =
-                Origin::Converted { value: origins.len() - plain.len(), part: field.part };
+            let converted = Origin::Converted { value: origins.len() - plain, part: field.part };
             origins.push(found.map_or(converted, Origin::Plain));
-            plain.extend(found.map(|it| it.column));
+            plain += usize::from(found.is_some());
         }
         let named = fields.iter().map(|field| &field.name).zip(origins.iter().copied());
         let selection =
@@ -112,37 +111,43 @@ impl Assembly {
         if fields.len() != 1 || !matches!(shape, Shape::Other) {
             builder.plan.add(Part::Record(fields), None);
         }
+        let is_plain = plain == nodes.len();
         let fields = nodes.into_iter().zip(origins).collect();
         Ok(Self {
             plan: builder.plan,
             leaves: builder.leaves,
             selection,
-            plain,
+            is_plain,
             null_as_text,
             fields,
         })
     }
 
-    /// Converts the next row, or else only its values that are not plain, and notes where these
-    /// start. `None` if the columns do not fit together, or if the row is too large.
+    /// Converts the next row, which is `at` in its step, or else only its values that are not
+    /// plain, and notes where these start. `None` if the columns do not fit together, or if the row
+    /// is too large.
     #[inline]
     pub(crate) fn convert(
         &self,
+        at: usize,
         is_whole: bool,
         columns: &mut [Column],
         row: &mut Vec<u8>,
         starts: &mut Vec<usize>,
     ) -> Option<()> {
-        if !is_whole && self.plain.len() == self.fields.len() {
+        if !is_whole && self.is_plain {
             return Some(());
         }
         row.clear();
         starts.clear();
         for (node, origin) in &self.fields {
-            if is_whole || matches!(origin, Origin::Converted { .. }) {
-                starts.push(row.len());
-                node.put(columns, row)?;
+            match origin {
+                Origin::Plain(_) if !is_whole => continue,
+                Origin::Plain(plain) => columns[plain.column].seek(at),
+                Origin::Converted { .. } => {}
             }
+            starts.push(row.len());
+            node.put(columns, row)?;
         }
         starts.push(row.len());
         Some(())
@@ -156,12 +161,12 @@ impl Assembly {
                 Origin::Converted { value, .. } => whole.extend(row.converted(value)?),
                 Origin::Plain(Plain { column, is_optional, number, .. }) => {
                     let column = &row.columns[column];
-                    let has_value = !is_optional || column.definition()? != 0;
+                    let has_value = !column.is_null(row.at);
                     if is_optional {
                         put_long(has_value.into(), &mut whole);
                     }
                     if has_value {
-                        column.copy(number, &mut whole)?;
+                        column.copy(row.at, number, &mut whole)?;
                     }
                 }
             }

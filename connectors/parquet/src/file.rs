@@ -166,7 +166,7 @@ pub(crate) struct Range {
     /// The converted values of the present row, and where they start.
     row: Vec<u8>,
     starts: Vec<usize>,
-    /// True if its plain columns were not converted, and still stand at it.
+    /// True if its plain columns were not converted.
     is_in_columns: bool,
     /// True if the type has accepted a row only as a whole, as it will further ones.
     needs_whole_rows: Cell<bool>,
@@ -207,7 +207,8 @@ impl Range {
     #[inline(always)]
     fn parts<'r>(&'r self, lender: Lender<'r>) -> Row<'r> {
         let Self { columns, row, starts, .. } = self;
-        Row { plan: &self.assembly().plan, columns, converted: row, starts, lender }
+        let at = (self.next.wrapping_sub(1) % STEP_ROWS) as usize;
+        Row { plan: &self.assembly().plan, columns, at, converted: row, starts, lender }
     }
 
     /// The record of the present row, or why the type does not accept it.
@@ -266,20 +267,15 @@ impl Range {
         files: &mut dyn Files,
     ) -> Result<(), Pause> {
         loop {
-            if let Some(opened) = self.opened.as_ref().filter(|_| self.is_in_columns) {
-                for column in &opened.assembly.plain {
-                    self.columns[*column].pass();
-                }
-                self.is_in_columns = false;
-            }
             if self.next == self.decoded {
                 self.decode::<T>(at, files)?;
             }
+            let place = (self.next % STEP_ROWS) as usize;
             self.next += 1;
             let Self { opened, columns, row, starts, .. } = self;
             let assembly = &opened.as_ref().expect("rows have been decoded").assembly;
             let is_whole = assembly.selection.is_none() || self.needs_whole_rows.get();
-            if assembly.convert(is_whole, columns, row, starts).is_none() {
+            if assembly.convert(place, is_whole, columns, row, starts).is_none() {
                 return Err(damaged("its columns do not fit together, or a row is too large"));
             }
             self.is_in_columns = !is_whole;

@@ -62,10 +62,11 @@ pub(crate) enum Origin {
     },
 }
 
-/// The present row: the columns that stand at it, and the converted values back to back.
+/// The present row: its place in the columns, and the converted values back to back.
 pub(crate) struct Row<'r> {
     pub(crate) plan: &'r Plan,
     pub(crate) columns: &'r [Column],
+    pub(crate) at: usize,
     pub(crate) converted: &'r [u8],
     /// Where each converted value starts, and where the last one ends.
     pub(crate) starts: &'r [usize],
@@ -98,7 +99,7 @@ impl<'r> Field<'_, 'r> {
     fn column(&self) -> Option<(&'r Column, &Plain)> {
         let Origin::Plain(plain) = self.origin else { return None };
         let column = self.row.columns.get(plain.column)?;
-        (!plain.is_optional || column.definition()? != 0).then_some((column, plain))
+        (!column.is_null(self.row.at)).then_some((column, plain))
     }
 }
 
@@ -112,41 +113,49 @@ impl<'r> Cell<'r> for Field<'_, 'r> {
     fn integer(&self) -> Option<i128> {
         let (column, plain) = self.column()?;
         Some(match plain.kind {
-            Kind::Signed if plain.number == Number::Unsigned => (column.long()? as u32).into(),
-            Kind::Signed => column.long()?.into(),
-            Kind::Unsigned => column.long()?.cast_unsigned().into(),
+            Kind::Signed if plain.number == Number::Unsigned => {
+                (column.long(self.row.at)? as u32).into()
+            }
+            Kind::Signed => column.long(self.row.at)?.into(),
+            Kind::Unsigned => column.long(self.row.at)?.cast_unsigned().into(),
             // pandas writes integers as floats if a column has gaps.
-            Kind::Other => column.float().and_then(|(float, bits)| whole(float, bits))?.into(),
+            Kind::Other => {
+                column.float(self.row.at).and_then(|(float, bits)| whole(float, bits))?.into()
+            }
             Kind::Time(_) => return None,
         })
     }
 
     #[inline]
     fn single(&self) -> Option<f32> {
-        self.column()?.0.float().map(|it| it.0 as f32).or_else(|| Some(self.integer()? as f32))
+        self.column()?
+            .0
+            .float(self.row.at)
+            .map(|it| it.0 as f32)
+            .or_else(|| Some(self.integer()? as f32))
     }
 
     #[inline]
     fn double(&self) -> Option<f64> {
-        self.column()?.0.float().map(|it| it.0).or_else(|| Some(self.integer()? as f64))
+        self.column()?.0.float(self.row.at).map(|it| it.0).or_else(|| Some(self.integer()? as f64))
     }
 
     #[inline]
     fn boolean(&self) -> Option<bool> {
-        self.column()?.0.boolean()
+        self.column()?.0.boolean(self.row.at)
     }
 
     #[inline(always)]
     fn text(&self) -> Option<&'r str> {
-        self.column()?.0.text()
+        self.column()?.0.text(self.row.at)
     }
 
     #[inline(always)]
     fn time(&self) -> Option<EventTime> {
         let (column, plain) = self.column()?;
         match plain.kind {
-            Kind::Time(time) => time.event_time(column.long()?).ok(),
-            Kind::Other => column.text()?.parse().ok(),
+            Kind::Time(time) => time.event_time(column.long(self.row.at)?).ok(),
+            Kind::Other => column.text(self.row.at)?.parse().ok(),
             Kind::Signed | Kind::Unsigned => {
                 let micros = i64::try_from(self.integer()?).ok()?;
                 note_bare_time(micros);
@@ -158,7 +167,7 @@ impl<'r> Cell<'r> for Field<'_, 'r> {
     fn any<V: Visitor<'r>>(&self, visitor: V) -> Result<V::Value, Unusual> {
         let (column, plain) = self.column().ok_or(Unusual)?;
         match (plain.kind, plain.number) {
-            (Kind::Signed | Kind::Other, Number::Plain) => column.visit(visitor),
+            (Kind::Signed | Kind::Other, Number::Plain) => column.visit(self.row.at, visitor),
             _ => Err(Unusual),
         }
     }

@@ -6,12 +6,18 @@
 
 #![forbid(unsafe_code)]
 
+mod alp;
 mod assembly;
+mod chunk_reader;
 mod columns;
+mod decoders;
+mod deltas;
 mod file;
 mod flat;
 mod follow;
 mod footer;
+#[doc(hidden)]
+pub mod fuzzing;
 mod hive;
 mod hybrid;
 mod pages;
