@@ -30,7 +30,7 @@ fn sale(Click { id, at, .. }: Click) -> Sale {
 
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
-    /// `write`, `pad`, `read`, `follow`, `sell`, `produce`, `consume` or `mirror`
+    /// `write`, `archive`, `pad`, `read`, `follow`, `sell`, `produce`, `consume` or `mirror`
     action: String,
     /// `parquet`, `json`, `lines`, `gzip` or `zstd`; or the URL of a schema registry
     format: String,
@@ -92,6 +92,15 @@ fn job(app: &mut App<Options>) -> Result<()> {
             let folder =
                 |it: &Sale| files::Folder::new().column("shop", &it.shop).column("till", it.till);
             app.source("clicks", clicks).map("sale", sale).sink("sales", sales.folder_by(folder));
+        }
+        ("archive", _) => {
+            let files = files::parquet::<Click>(place);
+            let files = match format.as_str() {
+                "gzip" => files.gzip(),
+                "zstd" => files.zstd(),
+                _ => files,
+            };
+            app.source("clicks", clicks).sink("lake", files);
         }
         ("mirror", _) => {
             let source = kafka::source(&brokers, [&place]).until_end();

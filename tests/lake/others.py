@@ -102,6 +102,35 @@ def files() -> None:
         expect_ids(f"Gear reads {name}", finish(*start("read", "parquet", Path(name).resolve())))
 
 
+def pages() -> None:
+    """Files of many pages in each codec. Filters use their statistics."""
+    count, low, high = 60_000, 41_000, 41_010
+    for codec in ["snappy", "gzip", "zstd"]:
+        folder = Path(f"archive-{codec}").resolve()
+        finish(*start("archive", codec, folder, f"--count={count}", "--parallelism=1", "--epoch-interval=50ms"))
+        [file] = folder.glob("*.parquet")
+        group = pq.read_metadata(file).row_group(0)
+        ids, _, page, _ = (group.column(it) for it in range(4))
+        assert ids.compression.lower() == codec and ids.has_column_index and ids.has_offset_index
+        assert (ids.statistics.min, ids.statistics.max) == (0, count - 1)
+        assert (page.statistics.min, page.statistics.max, page.statistics.null_count) == ("/0", "/9998", count // 2)
+        rows = [(id, None if id % 2 else f"/{id}", [7] * (id % 3)) for id in range(count)]
+        columns, some = ["id", "page", "sizes"], [("id", ">=", low), ("id", "<", high)]
+        query = f"SELECT id, page, sizes FROM '{file}'"
+        lazy = pl.scan_parquet(file).select(columns)
+        readers = {
+            "pyarrow": [
+                [tuple(it.values()) for it in pq.read_table(file, columns=columns, filters=filters).to_pylist()]
+                for filters in [None, some]
+            ],
+            "polars": [it.collect().rows() for it in [lazy, lazy.filter(pl.col("id").is_between(low, high - 1))]],
+            "DuckDB": [duckdb.sql(it).fetchall() for it in [query, f"{query} WHERE id >= {low} AND id < {high}"]],
+        }
+        for reader, found in readers.items():
+            assert list(map(sorted, found)) == [rows, rows[low:high]], reader
+            print(f"right: {reader} reads pages in {codec}", flush=True)
+
+
 def warehouse() -> None:
     """Decimals, dates and UUIDs, in folders by two of the fields."""
     folder = Path("sales").resolve()
@@ -188,6 +217,7 @@ def instance() -> dict[str, str]:
 
 
 files()
+pages()
 warehouse()
 registry()
 messages()

@@ -2,7 +2,9 @@
 
 mod cells;
 mod follow;
+mod library;
 mod rules;
+mod staging;
 mod warehouse;
 
 use std::collections::BTreeMap;
