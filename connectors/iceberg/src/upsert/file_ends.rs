@@ -51,6 +51,14 @@ pub(super) fn put(url: &str, end: &[u8]) {
     shared().put(url, end.into());
 }
 
+/// Lets a test read a file as a new process would.
+#[cfg(test)]
+pub(super) fn forget(url: &str) {
+    let FileEnds { young, old, .. } = &mut *shared();
+    young.remove(url);
+    old.remove(url);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

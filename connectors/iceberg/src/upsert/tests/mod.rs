@@ -402,15 +402,18 @@ fn a_damaged_file_causes_no_panic_and_one_that_is_cut_off_no_commit() {
         (lake.table.borrow().clone(), lake.entries().into_iter().map(|it| it.data_file.file_path));
     for path in files.chain(lake.manifests().into_iter().map(|it| it.manifest_path)) {
         let whole = std::fs::read(&path).unwrap();
+        let store = |bytes: &[u8]| {
+            std::fs::write(&path, bytes).unwrap();
+            super::file_ends::forget(&path);
+        };
         for at in (0..whole.len()).rev().take(1_000).step_by(if is_full() { 1 } else { 97 }) {
-            std::fs::write(&path, &whole[..at]).unwrap();
+            store(&whole[..at]);
             let said = try_deliver(&lake, &items(), &inserts(2..9, "c")).unwrap_err().to_string();
             assert!(said.contains(&path) && *lake.table.borrow() == before, "{said}");
-            std::fs::write(&path, [&whole[..at], &[!whole[at]], &whole[at + 1..]].concat())
-                .unwrap();
+            store(&[&whole[..at], &[!whole[at]], &whole[at + 1..]].concat());
             let _ = try_deliver(&lake, &items(), &inserts(2..9, "c"));
             lake.table.replace(before.clone());
         }
-        std::fs::write(&path, whole).unwrap();
+        store(&whole);
     }
 }
