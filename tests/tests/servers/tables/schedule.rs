@@ -58,7 +58,12 @@ fn harmless(dice: &mut Dice, has_lake: bool) -> Action {
         ),
         9 => format!("VACUUM FULL {table}"),
         10..13 => format!("ALTER TABLE {table} ADD c{other} float DEFAULT random()"),
-        13 => format!("ALTER TABLE {table} ALTER user_id TYPE bigint"),
+        // A second time, it would leave the same catalog with `VACUUM FULL` as `USING` does.
+        13 => format!(
+            "SELECT 'ALTER TABLE {table} ALTER user_id TYPE bigint' FROM pg_attribute
+             WHERE (attrelid, attname, atttypid) = ('{table}'::regclass, 'user_id', 'int'::regtype)
+             \\gexec"
+        ),
         14 => format!("ALTER TABLE {table} ALTER user_id SET DEFAULT {id}"),
         15 => format!("BEGIN; LOCK {COPY}; SELECT pg_sleep(0.4); COMMIT"),
         16 => "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
