@@ -1,6 +1,6 @@
-//! Makes a file of staged rows. They are [shredded](shredding) into columns, and encoded in
-//! [blocks](block), of which each [column chunk](chunk) is put together. The crate `parquet` writes
-//! the headers of the pages, their index, and the footer.
+//! Makes a file of staged rows. They are shredded into columns and encoded in blocks, of which each
+//! column chunk is put together. The crate `parquet` writes the headers of the pages, their index,
+//! and the footer.
 
 mod block;
 mod bounds;
