@@ -3,9 +3,10 @@
 //! It goes by reachability. To delete what an expired snapshot has removed or added, as Iceberg's
 //! incremental cleanup does, can destroy live files after a rollback or a cherry-pick.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gear_connectors::kit::Failure;
 use serde::de::DeserializeOwned;
@@ -19,6 +20,8 @@ use super::{container, storage};
 
 /// The most snapshots that go after one batch, for which the next batch waits.
 const SNAPSHOTS_MAX: usize = if cfg!(test) { 5 } else { 200 };
+/// The most files whose deletes are tried again. Further ones stay as orphan files.
+const UNDELETED_MAX: usize = 100_000;
 const REQUESTS_AT_ONCE: usize = 8;
 /// With it, the catalog deletes its own old files.
 const DELETES_METADATA: &str = "write.metadata.delete-after-commit.enabled";
@@ -30,37 +33,61 @@ pub(crate) struct Garbage {
     table_uuid: String,
     /// The catalog was asked to remove them.
     snapshots: Vec<Snapshot>,
-    files: Vec<String>,
+    files: VecDeque<String>,
 }
 
 impl Garbage {
-    /// Finds the files of the snapshots that are gone, and deletes them.
+    /// Finds the files of the snapshots that are gone.
     async fn collect(&mut self, catalog: &impl Transactions) -> Result<(), Failure> {
-        if !self.snapshots.is_empty() {
-            // The answer may be lost, so only the table says which snapshots are gone.
-            let now = catalog.find_with_history().await?;
-            if let Some(now) = now.filter(|it| it.table_uuid == self.table_uuid) {
-                let gone =
-                    self.snapshots.iter().filter(|it| now.snapshot(it.snapshot_id).is_none());
-                let folders = ["data", "metadata"].map(|kind| now.folder(kind) + "/");
-                self.files = unreached(gone, &now).await?;
-                // A file that was imported belongs to the program that has written it.
-                self.files.retain(|url| {
-                    folders.iter().any(|it| url.starts_with(it)) && !url.contains("/../")
-                });
-            }
-            self.snapshots.clear();
+        if self.snapshots.is_empty() {
+            return Ok(());
         }
-        let deletes = stream::iter(&self.files).map(|url| storage::delete(url));
-        deletes.buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
-        self.files.clear();
+        // The answer may be lost, so only the table says which snapshots are gone.
+        let now = catalog.find_with_history().await?;
+        if let Some(now) = now.filter(|it| it.table_uuid == self.table_uuid) {
+            let gone = self.snapshots.iter().filter(|it| now.snapshot(it.snapshot_id).is_none());
+            let folders = ["data", "metadata"].map(|kind| now.folder(kind) + "/");
+            // A file that was imported belongs to the program that has written it.
+            let is_own = |url: &String| {
+                folders.iter().any(|it| url.starts_with(it)) && !url.contains("/../")
+            };
+            self.files.extend(unreached(gone, &now).await?.into_iter().filter(is_own));
+        }
+        self.snapshots.clear();
         Ok(())
+    }
+
+    /// Deletes the files. A store that is away would make each delete wait, so it gives up after a
+    /// few failures, and these files come last the next time.
+    async fn delete(&mut self) -> Result<(), Failure> {
+        let (mut failed, mut result) = (Vec::new(), Ok(()));
+        while !self.files.is_empty() && failed.len() < REQUESTS_AT_ONCE {
+            let some = Vec::from_iter(self.files.drain(..self.files.len().min(REQUESTS_AT_ONCE)));
+            let deleted = join_all(some.iter().map(|url| storage::delete(url))).await;
+            for (url, deleted) in some.into_iter().zip(deleted).filter(|it| it.1.is_err()) {
+                failed.push(url);
+                result = deleted;
+            }
+        }
+        self.files.extend(failed);
+        self.files.truncate(UNDELETED_MAX);
+        result
     }
 }
 
 /// Expires the snapshots that have not been current since `span` before `now_ms`. False if some of
 /// them are left for the next call, which needs the same `garbage`.
 pub(crate) async fn expire(
+    catalog: &impl Transactions,
+    span: Duration,
+    now_ms: i64,
+    garbage: &mut Garbage,
+) -> Result<bool, Failure> {
+    let removed = remove_snapshots(catalog, span, now_ms, garbage).await;
+    garbage.delete().await.and(removed)
+}
+
+async fn remove_snapshots(
     catalog: &impl Transactions,
     span: Duration,
     now_ms: i64,

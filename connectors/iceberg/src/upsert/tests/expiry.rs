@@ -121,6 +121,10 @@ fn files_that_could_not_be_deleted_go_with_the_next_expiry() {
     std::fs::remove_file(&old).and_then(|()| std::fs::create_dir(&old)).unwrap();
     try_deliver(&lake, &writer, &inserts([2], "c")).unwrap();
     assert!(writer.take_warnings()[0].contains(&old) && lake.metadata().snapshots.len() == 1);
+    try_deliver(&lake, &writer, &inserts([2], "c")).unwrap();
+    assert_eq!(lake.metadata().snapshots.len(), 1, "later snapshots expire all the same");
+    assert_eq!(&stored(&lake) - &reached(&lake), [old.clone()].into());
+    writer.take_warnings();
     std::fs::remove_dir(&old).and_then(|()| std::fs::write(&old, "")).unwrap();
     deliver(&lake, &writer, &inserts([3], "d"));
     assert_eq!(stored(&lake), reached(&lake));
