@@ -32,7 +32,9 @@ impl<F: Faults> Task<F> {
             return Err(TaskError::lasting(format!(
                 "this task has quarantined {quarantined} of its {records} records, so \
                  --replace-rows would delete their rows. Correct the job or its input, and start \
-                 with `--fresh --replace-rows` again; if the repair has ended, leave the option out"
+                 with `--fresh --replace-rows` again. Each task counts for itself, so a few bad \
+                 records weigh less with --parallelism 1. If the repair has ended, leave the \
+                 option out"
             )));
         }
         Ok(())
