@@ -140,7 +140,7 @@ impl Column {
         Some(self.next - 1).filter(|at| !self.is_null(*at))
     }
 
-    /// Moves the next value to a row. `None` if there is none.
+    /// Moves the next value to a row. `None` for a null, or if the column has ended.
     #[inline]
     pub(crate) fn put(&mut self, number: Number, row: &mut Vec<u8>) -> Option<()> {
         let at = self.take()?;

@@ -10,7 +10,7 @@ use super::layout;
 use crate::faults::Faults;
 use crate::kit::sink::batches::Batches;
 
-/// A block ends with this many rows. With 1,024, files are a twelfth larger.
+/// A block ends with this many rows. Each block is a page, and short pages compress worse.
 pub const BLOCK_ROWS: usize = 8_192;
 /// Or with this many bytes of rows, so that it holds its task up for only a few milliseconds.
 pub const BLOCK_BYTES: usize = 4 * 1_024 * 1_024;
