@@ -1,6 +1,7 @@
 //! Opens checkpoint stores by their URL, and performs requests on them.
 
 use std::fs::DirEntry;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,7 +16,9 @@ use gear_core::request::Ranges;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
 use object_store::prefix::PrefixStore;
-use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions, PutPayload};
+use object_store::{
+    Error, GetResultPayload, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions, PutPayload,
+};
 use rustix::io::Errno;
 use url::Url;
 
@@ -487,8 +490,21 @@ fn lacks_links(error: &Error) -> bool {
 }
 
 async fn get(store: &dyn ObjectStore, name: &str) -> Result<Vec<u8>, Error> {
-    // This does not copy the buffer, which can hold the whole state of a task.
-    Ok(store.get(&name.into()).await?.bytes().await?.into())
+    let found = store.get(&name.into()).await?;
+    let GetResultPayload::File(mut file, path) = found.payload else {
+        // This does not copy the buffer, which can hold the whole state of a task.
+        return Ok(found.bytes().await?.into());
+    };
+    // The library would first fill the buffer with zeros, one by one.
+    let mut read = move || {
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes).map(|_| bytes).map_err(at(&path))
+    };
+    let bytes = match tokio::runtime::Handle::try_current() {
+        Ok(runtime) => runtime.spawn_blocking(read).await?,
+        Err(_) => read(),
+    };
+    bytes.map_err(|error| Error::Generic { store: "LocalFileSystem", source: error.into() })
 }
 
 async fn list(store: &dyn ObjectStore, prefix: &str) -> Result<Vec<String>, Error> {
