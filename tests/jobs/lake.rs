@@ -30,9 +30,9 @@ fn sale(Click { id, at, .. }: Click) -> Sale {
 
 #[derive(clap::Args, Clone, Debug)]
 struct Options {
-    /// `write`, `archive`, `pad`, `read`, `follow`, `sell`, `produce`, `consume` or `mirror`
+    /// `write`, `archive`, `pad`, `read`, `follow`, `days`, `sell`, `produce`, `consume`, `mirror`
     action: String,
-    /// `parquet`, `json`, `lines`, `gzip` or `zstd`; or the URL of a schema registry
+    /// `parquet`, `json`, `lines`, `gzip` or `zstd`; the URL of a schema registry; or a column
     format: String,
     /// A folder, or a pattern; or a topic
     place: String,
@@ -77,6 +77,20 @@ fn job(app: &mut App<Options>) -> Result<()> {
             list(app.source("clicks", files::parquet_source([place]).follow()))
         }
         ("follow", _) => list(app.source("clicks", json::source([place]).follow())),
+        // The statistics of `id` are wrong for the time.
+        ("days", column) => {
+            let days = |id| EventTime::from_seconds(1_795_161_600 + (id + 1) * 86_400);
+            app.source(
+                "clicks",
+                files::parquet_source::<Click>([place]).time_column_with(column, days),
+            )
+            .timed("time", Watermarks::monotonic(), |it: &Click| it.at)
+            .key_by(|it| it.id)
+            .window(Tumbling::of(minutes(1)))
+            .count("days")
+            .map("line", |(id, ..)| id.to_string())
+            .sink("ids", files::lines_sink::<String>("ids"));
+        }
         ("pad", _) => app
             .source("clicks", clicks)
             .map("pad", |it| format!("{:<10000}", it.id))

@@ -8,6 +8,7 @@ use gear_connectors::internal::{self, Lender, avro};
 use gear_connectors::schemes::capabilities;
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
+use gear_core::time::EventTime;
 use parquet::basic::Compression;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ParquetMetaData, ParquetStatisticsPolicy, RowGroupMetaData};
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::assembly::Assembly;
 use super::columns::Column;
 use super::flat::Row;
+use super::time_column::{GroupTimes, TimeColumn};
 
 /// The largest size of a range. Those of a file have the same size. It is part of the meaning of
 /// saved positions.
@@ -27,6 +29,8 @@ pub(crate) const GROUP_BYTES_MAX: u64 = 1_024 * 1_024 * 1_024;
 /// The most bytes that are read, and the most rows that are decoded, in one step.
 const STEP_BYTES: usize = 8 * 1_024 * 1_024;
 pub(crate) const STEP_ROWS: u64 = 1_024;
+/// A range reads this many times its footer before it yields to an earlier one.
+const BYTES_PER_FOOTER_BYTE: u64 = 16;
 /// The length of the footer, and four letters.
 pub(crate) const TAIL_BYTES: u64 = 8;
 
@@ -142,18 +146,26 @@ impl Fetch {
     }
 }
 
+/// What the job has said about its files.
+#[derive(Clone, Default)]
+pub(crate) struct ReadOptions {
+    pub(crate) assumes_utc: bool,
+    pub(crate) time_column: Option<TimeColumn>,
+}
+
 /// What the footer says.
 struct Opened {
     metadata: ParquetMetaData,
     assembly: Assembly,
+    times: GroupTimes,
 }
 
 /// A range of a file that is being read.
 pub(crate) struct Range {
     pub(crate) path: String,
     /// `None` for all of a followed file.
-    index: Option<u64>,
-    assumes_utc: bool,
+    pub(crate) index: Option<u64>,
+    options: ReadOptions,
     fetch: Fetch,
     is_seen: bool,
     footer_len: Option<u64>,
@@ -173,13 +185,13 @@ pub(crate) struct Range {
 }
 
 impl Range {
-    pub(crate) fn new(path: String, index: Option<u64>, assumes_utc: bool) -> Self {
+    pub(crate) fn new(path: String, index: Option<u64>, options: ReadOptions) -> Self {
         let (fetch, columns) = (Fetch::default(), Vec::new());
         let (is_seen, footer_len, opened, decoded, next) = (false, None, None, 0, 0);
         Self {
             path,
             index,
-            assumes_utc,
+            options,
             fetch,
             is_seen,
             footer_len,
@@ -293,21 +305,22 @@ impl Range {
         at: &mut Position,
         files: &mut dyn Files,
     ) -> Result<(), Pause> {
-        if self.opened.is_none() {
-            self.opened = Some(self.open::<T>(at, files)?);
-        }
-        let Opened { metadata, assembly } = self.opened.as_ref().expect("it has just been opened");
+        self.open::<T>(at, files)?;
+        let Opened { metadata, assembly, .. } =
+            self.opened.as_ref().expect("it has just been opened");
         let (group, rows) = loop {
             let group = metadata.row_groups().get(at.group as usize).ok_or(Pause::End)?;
             let rows = u64::try_from(group.num_rows()).map_err(|_| damaged("negative rows"))?;
-            // The ranges of a file go up to its length.
-            let start = guarded(|| Ok(first_byte(group)))?.min(at.len - 1);
-            let index = start / at.len.div_ceil(at.len.div_ceil(RANGE_BYTES));
-            if at.rows < rows && self.index.is_none_or(|own| own == index) {
+            if self.has(group, at.len)? && at.rows < rows {
                 break (group, rows);
             }
+            let was_read = self.decoded > 0;
             self.columns.clear();
             (at.group, at.rows, self.decoded, self.next) = (at.group + 1, 0, 0, 0);
+            // Another range may be earlier now.
+            if was_read && self.options.time_column.is_some() {
+                return Err(Pause::Busy);
+            }
         };
         if let Some(leaf) = assembly.leaves.get(self.columns.len()) {
             let ranges = assembly.leaves.iter().map(|leaf| group.column(*leaf).byte_range().1);
@@ -342,7 +355,49 @@ impl Range {
         Ok(())
     }
 
-    fn open<T: Deserialize<'static>>(
+    /// True if a row group of a file with this length belongs to the range.
+    fn has(&self, group: &RowGroupMetaData, len: u64) -> Result<bool, Pause> {
+        // The ranges of a file go up to its length.
+        let start = guarded(|| Ok(first_byte(group)))?.min(len - 1);
+        let index = start / len.div_ceil(len.div_ceil(RANGE_BYTES));
+        Ok(self.index.is_none_or(|own| own == index))
+    }
+
+    /// The earliest time of the row groups from a position on, by their statistics.
+    pub(crate) fn earliest(&self, at: &Position) -> Option<EventTime> {
+        let Opened { metadata, times, .. } = self.opened.as_ref()?;
+        let rest = metadata.row_groups().iter().zip(&times.earliest).skip(at.group as usize);
+        let own = rest.filter(|(group, _)| self.has(group, at.len).unwrap_or(true));
+        own.map(|(_, earliest)| *earliest).min().filter(|earliest| *earliest < EventTime::MAX)
+    }
+
+    /// True if the task may read an earlier range first: this one is between two row groups, and to
+    /// read its footer again costs little beside what it has read.
+    pub(crate) fn may_yield(&self) -> bool {
+        self.options.time_column.is_some()
+            && self.columns.is_empty()
+            && self.fetch.bytes.is_empty()
+            && self.footer_len.is_some_and(|len| self.fetch.total / BYTES_PER_FOOTER_BYTE > len)
+    }
+
+    /// Why the file does not have the statistics of the job's time column.
+    pub(crate) fn lack_of_statistics(&self) -> Option<&'static str> {
+        self.opened.as_ref()?.times.lack
+    }
+
+    /// Reads the footer, unless the range has it.
+    pub(crate) fn open<T: Deserialize<'static>>(
+        &mut self,
+        at: &mut Position,
+        files: &mut dyn Files,
+    ) -> Result<(), Pause> {
+        if self.opened.is_none() {
+            self.opened = Some(self.read_footer::<T>(at, files)?);
+        }
+        Ok(())
+    }
+
+    fn read_footer<T: Deserialize<'static>>(
         &mut self,
         at: &mut Position,
         files: &mut dyn Files,
@@ -381,13 +436,15 @@ impl Range {
         if *at.footer.get_or_insert(crc) != crc {
             return Err(replaced());
         }
+        let ReadOptions { assumes_utc, time_column } = &self.options;
+        let timed = time_column.as_ref().map(|column| (column, footer.clone()));
         let metadata = guarded(|| super::footer::decode(footer, ParquetStatisticsPolicy::SkipAll))?;
         // Spark and pandas give a file without rows other types, or no columns at all.
         if metadata.row_groups().iter().all(|group| group.num_rows() == 0) {
             return Err(Pause::End);
         }
         let schema = metadata.file_metadata().schema();
-        let assembly = guarded(|| Ok(Assembly::new::<T>(schema, &self.path, self.assumes_utc)))?;
+        let assembly = guarded(|| Ok(Assembly::new::<T>(schema, &self.path, *assumes_utc)))?;
         let assembly = assembly.map_err(Pause::Refused)?;
         let has_all = |group: &RowGroupMetaData| {
             assembly.leaves.last().is_none_or(|last| *last < group.num_columns())
@@ -395,7 +452,8 @@ impl Range {
         if !metadata.row_groups().iter().all(has_all) {
             return Err(damaged("a row group lacks columns"));
         }
-        Ok(Opened { metadata, assembly })
+        let times = timed.map(|(column, footer)| column.times(footer, &metadata));
+        Ok(Opened { metadata, assembly, times: times.unwrap_or_default() })
     }
 }
 

@@ -29,6 +29,7 @@ mod source;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod time_column;
 #[doc(hidden)]
 pub mod write;
 

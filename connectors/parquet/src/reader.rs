@@ -15,7 +15,7 @@ use gear_core::api::source::{
 use gear_core::effect::IoErrorKind;
 use gear_core::time::{Duration, EventTime};
 
-use super::file::{Pause, Position, Range};
+use super::file::{Pause, Position, Range, ReadOptions};
 use super::follow::Following;
 
 const TAG: u8 = b'Q';
@@ -64,7 +64,7 @@ fn warn_of_null_as_text(range: &Range, doubts: &mut Doubts) {
 
 /// Reads the partitions of a [`ParquetSource`](super::ParquetSource) that one task has.
 pub struct ParquetReader<T> {
-    assumes_utc: bool,
+    options: ReadOptions,
     following: Option<Following>,
     partitions: Vec<Partition>,
     /// The partitions before this one are done.
@@ -79,6 +79,8 @@ pub struct ParquetReader<T> {
     must_choose: bool,
     /// The scan that is under way.
     scanned: Option<(u32, Range, Position)>,
+    /// The last probe, until the task reads on. Ranges of the same file share its footer.
+    probed: Option<(u32, Range, Position)>,
     arena: Arena,
     records: PhantomData<fn() -> T>,
     /// The bytes of the ranges that are done.
@@ -96,9 +98,9 @@ impl<T> fmt::Debug for ParquetReader<T> {
 }
 
 impl<T: Decodable> ParquetReader<T> {
-    pub(crate) fn new(assumes_utc: bool, following: Option<Following>) -> Self {
+    pub(crate) fn new(options: ReadOptions, following: Option<Following>) -> Self {
         Self {
-            assumes_utc,
+            options,
             following,
             partitions: Vec::new(),
             unfinished: 0,
@@ -108,6 +110,7 @@ impl<T: Decodable> ParquetReader<T> {
             pauses_others: false,
             must_choose: true,
             scanned: None,
+            probed: None,
             arena: Arena::default(),
             records: PhantomData,
             bytes: 0,
@@ -129,7 +132,7 @@ impl<T: Decodable> ParquetReader<T> {
     /// A partition, from where the task has left it.
     fn begin(&self, number: usize) -> Result<(Range, Position), String> {
         let (path, index, position) = decode(&self.partitions[number])?;
-        Ok((Range::new(path.into(), index, self.assumes_utc), position))
+        Ok((Range::new(path.into(), index, self.options.clone()), position))
     }
 
     /// Saves the position of the present partition, and frees its row group.
@@ -140,10 +143,11 @@ impl<T: Decodable> ParquetReader<T> {
         }
     }
 
-    /// Chooses the partition to read, or returns that the task ends or waits. It leaves a range
-    /// half read only for a pause, because it then has to decode its row group again.
+    /// Chooses the partition to read, or returns that the task ends or waits. It leaves a row
+    /// group half read only for a pause, because it then has to decode it again.
     #[cold]
     fn choose(&mut self, cx: &mut SourceContext<'_>) -> Result<Option<Advance>, String> {
+        self.probed = None;
         if let Some(following) = &mut self.following
             && let Some(advance) = following.poll(&mut self.partitions, cx)?
         {
@@ -158,8 +162,9 @@ impl<T: Decodable> ParquetReader<T> {
             return Ok(Some(due.map_or(Advance::End, Advance::Wait)));
         };
         let may_continue = !self.pauses_others || self.order.contains(&(self.number as u32));
-        if self.range.is_none() || !may_continue {
-            let first = self.order.iter().map(|number| *number as usize).find(is_open);
+        let first = self.order.iter().map(|number| *number as usize).find(is_open);
+        let yields = |range: &Range| first.is_some_and(|it| it != self.number) && range.may_yield();
+        if self.range.as_ref().is_none_or(|(range, _)| yields(range)) || !may_continue {
             let Some(next) = first.or((!self.pauses_others).then_some(unfinished)) else {
                 return Ok(Some(Advance::Wait(cx.now + POLL)));
             };
@@ -174,7 +179,10 @@ impl<T: Decodable> ParquetReader<T> {
     fn without_row(&mut self, pause: Pause, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
         let (range, position) = self.range.as_ref().expect("a range has paused");
         let failure = match pause {
-            Pause::Busy => return Ok(Advance::Wait(cx.now)),
+            Pause::Busy => {
+                self.must_choose |= range.may_yield();
+                return Ok(Advance::Wait(cx.now));
+            }
             Pause::Io(error) if error.kind == IoErrorKind::Unavailable => {
                 return Ok(Advance::Wait(cx.now + POLL));
             }
@@ -238,6 +246,51 @@ impl<T: Decodable> Source for ParquetReader<T> {
         }
         self.partitions = partitions.to_vec();
         Ok(())
+    }
+
+    fn probe(
+        &mut self,
+        partition: u32,
+        _: &mut dyn Samples<T>,
+        cx: &mut SourceContext<'_>,
+    ) -> Probed {
+        let (Some(column), Ok((mut range, mut position))) =
+            (&self.options.time_column, self.begin(partition as usize))
+        else {
+            return Probed::Unknown;
+        };
+        if let Some((_, last, at)) = self.probed.take().filter(|it| it.1.path == range.path) {
+            let index = std::mem::replace(&mut range, last).index;
+            (range.index, position.len) = (index, at.len);
+        }
+        let probed = match range.open::<T::View<'static>>(&mut position, cx.files) {
+            Ok(()) => Probed::Done,
+            Err(Pause::Busy) => Probed::Later(cx.now),
+            Err(Pause::Io(error)) if error.kind == IoErrorKind::Unavailable => {
+                Probed::Later(cx.now + POLL)
+            }
+            Err(Pause::End | Pause::Io(_) | Pause::Refused(_)) => return Probed::Unknown,
+        };
+        if let Some(lack) = range.lack_of_statistics() {
+            self.doubts.once(lack, || {
+                Some(format!(
+                    "the time column `{}` is of no use in `{}`: {lack}. Windows stay open until \
+                     such files have been read",
+                    column.name.escape_debug(),
+                    range.path.escape_debug()
+                ))
+            });
+        }
+        self.probed = Some((partition, range, position));
+        probed
+    }
+
+    fn earliest(&self, partition: u32) -> Option<EventTime> {
+        match (&self.probed, &self.range) {
+            (Some((probed, range, at)), _) if *probed == partition => range.earliest(at),
+            (_, Some((range, at))) if self.number == partition as usize => range.earliest(at),
+            _ => None,
+        }
     }
 
     fn scan(

@@ -10,11 +10,12 @@ use gear_connectors::internal::{Arrivals, leave_out};
 use gear_core::api::source::{Partition, SourceConnector, TimeOrder, begins_at};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
-use gear_core::time::WallTime;
+use gear_core::time::{EventTime, WallTime};
 
-use super::file::{Position, RANGE_BYTES, is_whole};
+use super::file::{Position, RANGE_BYTES, ReadOptions, is_whole};
 use super::follow::Following;
 use super::reader::{ParquetReader, decode, encode};
+use super::time_column::TimeColumn;
 
 /// Reads files of Parquet as records of the type `T`. Each pattern is a file, a folder or a glob.
 ///
@@ -29,7 +30,7 @@ pub fn parquet_source<T: Decodable>(
     let patterns = patterns.into_iter().map(Into::into).collect();
     ParquetSource {
         patterns,
-        assumes_utc: false,
+        options: ReadOptions::default(),
         is_plain: false,
         follows: false,
         records: PhantomData,
@@ -39,7 +40,7 @@ pub fn parquet_source<T: Decodable>(
 /// A source for files of Parquet; made by [`parquet_source`].
 pub struct ParquetSource<T> {
     patterns: Vec<String>,
-    assumes_utc: bool,
+    options: ReadOptions,
     is_plain: bool,
     follows: bool,
     records: PhantomData<fn() -> T>,
@@ -49,7 +50,29 @@ impl<T> ParquetSource<T> {
     /// Takes timestamps without a zone, which pandas and DuckDB write by default, for times in UTC.
     #[must_use]
     pub const fn assume_utc(mut self) -> Self {
-        self.assumes_utc = true;
+        self.options.assumes_utc = true;
+        self
+    }
+
+    /// Names the column from which the job takes its event time, so that windows close while files
+    /// are still unread. The watermark then follows the statistics in the footers: it stays before
+    /// the earliest time of all unread row groups. So rows can be in any order. The column is a
+    /// timestamp or a date; a nested one has a name like `meta.at`.
+    ///
+    /// A file without such statistics causes a warning, and holds the watermark back until it has
+    /// been read. If a record is earlier than its statistics say, it may be late: the job warns,
+    /// and the task goes by them no more.
+    #[must_use]
+    pub fn time_column(mut self, name: &str) -> Self {
+        self.options.time_column = Some(TimeColumn { name: name.into(), convert: None });
+        self
+    }
+
+    /// As [`Self::time_column`], also for a column of plain integers. `convert` makes the time of
+    /// one, and must keep their order, as `EventTime::from_millis` does.
+    #[must_use]
+    pub fn time_column_with(mut self, name: &str, convert: fn(i64) -> EventTime) -> Self {
+        self.options.time_column = Some(TimeColumn { name: name.into(), convert: Some(convert) });
         self
     }
 
@@ -127,7 +150,7 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
 
     fn source(&self) -> ParquetReader<T> {
         ParquetReader::new(
-            self.assumes_utc,
+            self.options.clone(),
             self.follows.then(|| Following::new(self.arrivals(), &self.patterns, self.is_plain)),
         )
     }
@@ -153,7 +176,7 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
     }
 
     fn time_order(&self) -> TimeOrder {
-        TimeOrder::Unsorted
+        if self.options.time_column.is_some() { TimeOrder::Indexed } else { TimeOrder::Unsorted }
     }
 
     fn changed(

@@ -13,7 +13,7 @@ use crate::api::files::{FileInfo, Files};
 use crate::api::record::{Meta, Record};
 use crate::id::Epoch;
 use crate::request::IoError;
-use crate::time::{Time, WallTime};
+use crate::time::{EventTime, Time, WallTime};
 
 /// A source as a job names it. It knows its partitions, and creates the readers.
 #[diagnostic::on_unimplemented(
@@ -190,6 +190,11 @@ pub enum TimeOrder {
     /// runs short of memory, the engine asks [`Source::scan`] where each partition begins, and
     /// continues as for [`Self::Sorted`].
     Unsorted,
+    /// As [`Self::Unsorted`], but the source has statistics, like the footer of a Parquet file. So
+    /// a partition holds the watermark back only at [`Source::earliest`], and the earliest is read
+    /// first. The engine calls [`Source::probe`] so that the source can fetch the statistics, and
+    /// needs no samples.
+    Indexed,
 }
 
 /// Takes the sample records of [`Source::probe`].
@@ -327,7 +332,7 @@ pub trait Source: Send + 'static {
     /// partition begins, and whether it is in the order of its time. No position changes, and
     /// nothing counts as read: [`Self::advance`] yields the same records later.
     ///
-    /// Called only for [`TimeOrder::Sorted`], for one partition after the other: after
+    /// Called for [`TimeOrder::Sorted`] and `Indexed`, for one partition after the other: after
     /// [`Self::open`] and before the first [`Self::advance`]. A partition that is done, or whose
     /// event time is known from an epoch, is left out. So is one that the source finds later.
     ///
@@ -366,6 +371,15 @@ pub trait Source: Send + 'static {
     ) -> Probed {
         let _ = (partition, samples, cx);
         Probed::Unknown
+    }
+
+    /// No record behind the position of this partition has an earlier event time; `None` if that is
+    /// not known without reading. For [`TimeOrder::Indexed`], the engine asks after each
+    /// [`Self::probe`] and before each watermark, and keeps the latest time. If a record is earlier
+    /// all the same, the job warns, and the task asks no more.
+    fn earliest(&self, partition: u32) -> Option<EventTime> {
+        let _ = partition;
+        None
     }
 
     /// Says which partitions to read from now on. It holds until the next call; before the first,

@@ -57,6 +57,7 @@ impl<R: Source> Source for Replaceable<R, AnyReader> {
         fn positions() -> Vec<Partition>;
         fn is_unread(partition: u32) -> bool;
         fn silent_since(partition: u32) -> Option<WallTime>;
+        fn earliest(partition: u32) -> Option<crate::time::EventTime>;
         fn taken_number() -> Option<u32>;
         fn keyed_state() -> Option<&dyn Any>;
         fn bytes_read() -> u64;

@@ -236,3 +236,16 @@ fn daily_logs_that_are_slightly_out_of_order_need_little_memory() {
 fn daily_logs_that_are_sorted_by_user_need_little_memory_in_any_order() {
     reordered_logs_need_little_memory("--any-order", |it| it.sort_by_key(|line| &line[11..]));
 }
+
+#[test]
+fn windows_over_parquet_follow_the_statistics_and_wrong_ones_are_reported() {
+    let writer = Room::new(env!("CARGO_BIN_EXE_job_lake"));
+    let _ = writer.run(&["write", "parquet", "lake", "--count=9000"]).ok();
+    for (column, says) in [("at", ""), ("id", "by the statistics"), ("t", "no such column")] {
+        let room = Room::new(env!("CARGO_BIN_EXE_job_lake"));
+        let ended = room.run(&["days", column, &writer.path("lake").to_string_lossy()]).ok();
+        assert_eq!(ended.err.contains("WARN"), !says.is_empty(), "{ended:?}");
+        let _ = ended.says(&[says]);
+        assert!(column == "id" || room.lines("ids").len() == 9_000);
+    }
+}

@@ -24,7 +24,11 @@ const PATH: &str = "in/shop=7/a.parquet";
 fn each_row<T: Deserialize<'static>>(file: &[u8], mut check: impl FnMut(&Range)) {
     let disk = &mut ModelDisk::new(0);
     disk.put(PATH, file);
-    let mut range = Range::new(PATH.to_owned(), Some(0), true);
+    let mut range = Range::new(
+        PATH.to_owned(),
+        Some(0),
+        file::ReadOptions { assumes_utc: true, time_column: None },
+    );
     let at = &mut Position { len: file.len() as u64, ..Position::default() };
     loop {
         match range.advance::<T>(at, disk) {

@@ -5,6 +5,7 @@ mod follow;
 mod library;
 mod rules;
 mod staging;
+mod time_column;
 mod warehouse;
 
 use std::collections::BTreeMap;

@@ -91,10 +91,15 @@ impl PartitionClocks {
         let is_sure =
             |first: &EventTime| probe.samples >= JUMP_RECORDS_FIRST || *first <= self.clock();
         let Some(first) = probe.first.filter(is_sure) else { return };
-        let mut alone = self.probe();
-        alone.take(first, true);
         let outlook = if is_scan { Outlook::Unsorted } else { Outlook::From };
-        self.outlooks[partition as usize] = outlook(watermark(&alone.strategy, first));
+        self.outlooks[partition as usize] = outlook(self.watermark_behind(first));
+    }
+
+    /// The watermark of a partition whose only record has this time.
+    pub(super) fn watermark_behind(&self, at: EventTime) -> EventTime {
+        let mut alone = self.probe();
+        alone.take(at, true);
+        watermark(&alone.strategy, at)
     }
 
     /// The source says that the partitions that are added from now on are in any order.

@@ -2,6 +2,7 @@
 
 mod arrivals;
 mod history;
+mod statistics;
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,6 +17,7 @@ use crate::time::{Duration, EventTime, Time, WallTime};
 
 use history::Outlook;
 pub(crate) use history::Probe;
+use statistics::Statistics;
 
 /// The last time that a clock can pass: only the end of the stream is later. An operator that waits
 /// until its clock has passed a record takes later records for records of this time.
@@ -52,6 +54,9 @@ pub struct PartitionClocks {
     maxima: Vec<EventTime>,
     /// One for each partition if the strategy is custom; otherwise empty.
     generators: Vec<Custom>,
+    /// There are generators or statistics, which need each record.
+    watches_records: bool,
+    statistics: Statistics,
     activity: Vec<Activity>,
     /// What the probes of each partition have shown.
     outlooks: Vec<Outlook>,
@@ -108,6 +113,8 @@ impl PartitionClocks {
             units: Units::Unsuspected,
             arrival: watermarks.is_arrival.then(ArrivalClock::new),
             silence: Silence::new(watermarks.advance_after),
+            watches_records: matches!(watermarks.strategy, Strategy::Custom(_)),
+            statistics: Statistics::Unused,
             watermarks,
             maxima: Vec::new(),
             generators: Vec::new(),
@@ -165,8 +172,8 @@ impl PartitionClocks {
         } else {
             self.check_jump(partition, at);
         }
-        if !self.generators.is_empty() {
-            self.generate(partition, at);
+        if self.watches_records {
+            self.watch(partition, at);
         }
     }
 
@@ -192,8 +199,11 @@ impl PartitionClocks {
 
     // Not inlined, so that the loop over records stays small for the other strategies.
     #[inline(never)]
-    fn generate(&mut self, partition: u32, at: EventTime) {
-        self.generators[partition as usize].0.on_record(at);
+    fn watch(&mut self, partition: u32, at: EventTime) {
+        if let Some(generator) = self.generators.get_mut(partition as usize) {
+            generator.0.on_record(at);
+        }
+        self.check_statistics(partition, at);
     }
 
     /// Records were read. So the partition is not idle, unless it has only had records for a while
@@ -316,7 +326,7 @@ impl PartitionClocks {
         };
         let was = core::mem::replace(&mut self.told, Announced::Current);
         // A record or a generator can name the end of time, but only the stream itself ends there.
-        let lowest = lowest.min(LAST);
+        let lowest = self.confirmed(lowest).min(LAST);
         if lowest > self.current {
             self.current = lowest;
         } else if was == Announced::Current {

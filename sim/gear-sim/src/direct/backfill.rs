@@ -119,6 +119,9 @@ fn named(random: &mut Random, mut files: Vec<Vec<Row>>) -> Vec<PartitionData> {
     (0..).zip(files).map(file).collect()
 }
 
+/// The rows of a file with statistics are in any order among this many.
+const GROUP_ROWS: usize = 50;
+
 fn draw_plan(random: &mut Random, sources: usize) -> Plan {
     let mut ops = vec![random.pick(&[Op::Sessions, Op::Tumbling, Op::InOrder, Op::Gathered])];
     if sources > 1 {
@@ -141,8 +144,8 @@ impl Backfill {
         config.sources.clear();
         for number in 0..count as u64 {
             let sorted = TimeOrder::Sorted;
-            let other =
-                if mix(seed).is_multiple_of(3) { TimeOrder::Any } else { TimeOrder::Unsorted };
+            let other = [TimeOrder::Any, TimeOrder::Unsorted, TimeOrder::Indexed];
+            let other = other[(mix(seed) % 3) as usize];
             let order = random.pick(&[sorted, sorted, sorted, TimeOrder::Stream, other]);
             let is_stream = order == TimeOrder::Stream;
             let overlaps = is_stream || random.permille(300);
@@ -157,6 +160,9 @@ impl Backfill {
             }
             if order == TimeOrder::Unsorted {
                 files.iter_mut().for_each(|file| file.sort_by_key(|row| row.1));
+            } else if order == TimeOrder::Indexed {
+                let groups = files.iter_mut().flat_map(|file| file.chunks_mut(GROUP_ROWS));
+                groups.for_each(|group| group.sort_by_key(|row| row.1));
             }
             let obeys = random.permille(850);
             let partitions = Arc::new(named(random, files));

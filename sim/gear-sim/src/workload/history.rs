@@ -7,6 +7,7 @@ use gear_core::api::source::{
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
+use gear_core::time::EventTime;
 
 use super::source::{Entry, Rows};
 use super::{Row, event_time};
@@ -175,6 +176,16 @@ impl Source for HistoryReader {
         }
         self.sample(partition, 0, self.open[partition as usize].next, samples);
         Probed::Done
+    }
+
+    fn earliest(&self, partition: u32) -> Option<EventTime> {
+        let Open { place, next, .. } = self.open[partition as usize];
+        let times = self.entries(partition as usize)[next..].iter().filter_map(|it| match it {
+            Entry::Row(row) => Some(event_time(row)),
+            Entry::Malformed(_) => None,
+        });
+        // Some files have no statistics.
+        times.min().filter(|_| place % 5 != 4)
     }
 
     fn set_order(&mut self, order: ReadOrder<'_>) -> bool {

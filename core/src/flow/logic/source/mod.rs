@@ -21,7 +21,6 @@ use crate::api::source::{
     Advance, ConnectorFigure, Source, SourceConnector, SourceContext, TimeOrder,
 };
 use crate::batch::inlined::holding;
-use crate::clock::PartitionClocks;
 use crate::flow::chain::push::{Guard, Push, Quarantined, REPLAYED, ReplayOutcome};
 use crate::flow::logic::at_most_once::{ReadClaims, put_claim};
 use crate::flow::logic::{
@@ -105,8 +104,10 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         C: SourceConnector<Source = S>,
     {
         let follows_records = next.clocks().is_some_and(|clocks| clocks.follows_records());
-        if follows_records && connector.time_order() == TimeOrder::Unsorted {
-            next.clocks().into_iter().for_each(PartitionClocks::assume_unsorted);
+        match (next.clocks().filter(|_| follows_records), connector.time_order()) {
+            (Some(clocks), TimeOrder::Unsorted) => clocks.assume_unsorted(),
+            (Some(clocks), TimeOrder::Indexed) => clocks.trust_statistics(),
+            _ => {}
         }
         let discovers = stand_in.is_none() && connector.discovers();
         let rewinds = stand_in.is_some() || connector.rewinds();
@@ -648,6 +649,10 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
         if let Some(wrong) = self.next.clocks().and_then(|clocks| clocks.take_wrong_unit()) {
             let partition = self.partitions.get(wrong.partition() as usize);
             return Some(wrong.describe(partition.map_or("", String::as_str)));
+        }
+        if let Some(early) = self.next.clocks().and_then(|clocks| clocks.take_early()) {
+            let partition = self.partitions.get(early.partition as usize);
+            return Some(early.describe(partition.map_or("", String::as_str)));
         }
         if let Some(notice) = self.claims.as_mut().and_then(|claims| claims.notice(&self.name)) {
             return Some(notice);

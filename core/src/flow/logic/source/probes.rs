@@ -1,7 +1,8 @@
 //! Finds out where the partitions of a source begin in event time.
 //!
 //! Before any of them is read, samples show that for those that are sorted. For the others, only a
-//! *scan* of all their records does. That reads them twice, so it waits until memory is short.
+//! *scan* of all their records does, unless the source has statistics. A scan reads them twice, so
+//! it waits until memory is short.
 
 use crate::api::record::{Meta, Record};
 use crate::api::source::{Probed, Samples, Source, SourceContext};
@@ -99,8 +100,11 @@ impl Probes {
         cx: &mut SourceContext<'_>,
     ) -> Option<Polled> {
         let waited = cx.files.waited();
-        let is_needed =
-            if self.scans { PartitionClocks::needs_scan } else { PartitionClocks::needs_probe };
+        let is_indexed = !self.scans && chain.clocks()?.trusts_statistics();
+        let is_needed = match self.scans || is_indexed {
+            true => PartitionClocks::needs_scan,
+            false => PartitionClocks::needs_probe,
+        };
         let look = if self.scans { S::scan } else { S::probe };
         for _ in 0..PROBED_PER_SLICE {
             let clocks = chain.clocks()?;
@@ -110,6 +114,9 @@ impl Probes {
             let mut sampler =
                 Sampler { chain, guard, sampled: &mut sampled, wants_all: self.scans };
             match look(source, partition, &mut sampler, cx) {
+                Probed::Done if is_indexed => {
+                    chain.clocks()?.set_earliest(partition, source.earliest(partition));
+                }
                 Probed::Done => chain.clocks()?.learn(partition, &sampled.probe),
                 Probed::Unknown => {}
                 Probed::Later(until) => {

@@ -24,6 +24,9 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             clocks.on_busy();
         }
         self.pacer.pass_over(now, clocks, |partition| self.source.is_unread(partition));
+        if clocks.trusts_statistics() {
+            (0..clocks.count()).for_each(|it| clocks.set_earliest(it, self.source.earliest(it)));
+        }
         clocks.settle(now, false);
         clocks.keep_unread(now, |partition| self.source.is_unread(partition));
         // The end of the stream follows. An idle source would let other inputs advance the clock

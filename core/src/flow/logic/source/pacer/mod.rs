@@ -76,7 +76,7 @@ impl Pacer {
     pub(super) fn new(order: TimeOrder, follows_records: bool) -> Self {
         let waits = follows_records && order != TimeOrder::Any;
         Self {
-            is_sorted: follows_records && matches!(order, TimeOrder::Sorted | TimeOrder::Unsorted),
+            is_sorted: waits && order != TimeOrder::Stream,
             patience: if waits { Patience::ByPartition } else { Patience::Never },
             ..Self::default()
         }
