@@ -409,6 +409,21 @@ fn passed(limits: Option<usize>, timed: bool, span: i64, rounds: &[Round]) -> Ve
     all
 }
 
+#[test]
+fn a_shorter_time_to_live_does_not_prolong_the_memory_of_keys_that_had_expired() {
+    let rounds = [
+        (0, vec![(0, 10)], Then::GoOn),
+        (6, vec![(0, 0), (0, 1)], Then::GoOn),
+        (9, vec![(0, 6), (0, 0), (0, 1)], Then::GoOn),
+        (6, vec![(0, 2)], Then::Restart { span: 20, tasks: 1 }),
+        (1, vec![], Then::GoOn),
+        (1, vec![], Then::GoOn),
+        (20, vec![(-23, 10)], Then::GoOn),
+    ];
+    let [little, ample] = [Some(0), None].map(|it| passed(it, true, 21, &rounds).concat());
+    assert!(ample.contains(&(20, 10)) && little == ample, "{little:?}");
+}
+
 /// A time to live, and rounds for it. With the longer one, not every watermark is remembered.
 fn rounds(changes_span: bool) -> impl Strategy<Value = (i64, Vec<Round>)> {
     prop_oneof![Just(SPAN), Just(50 * SPAN)].prop_flat_map(move |span| {

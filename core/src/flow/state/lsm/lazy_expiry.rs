@@ -66,10 +66,12 @@ impl History {
         let is_replaced = self.watermarks.pop_if(is_near).is_some();
         self.watermarks.push(now);
         if !is_replaced {
-            // The next watermark can stand in for one, if the keys are forgotten either way.
-            let pairs = self.watermarks.array_windows();
-            let needed =
-                pairs.filter(|[one, next]| next.saturating_add(self.longest_span_from(*one)) > now);
+            // The next watermark can stand in for one, if the keys are forgotten either way. That
+            // holds for its own successors only while the time to live is the same.
+            let ends_span = |one: &i64| self.earlier_spans.iter().any(|(end, _)| end == one);
+            let needed = self.watermarks.array_windows().filter(|[one, next]| {
+                ends_span(one) || next.saturating_add(self.longest_span_from(*one)) > now
+            });
             self.watermarks = needed.map(|[one, _]| *one).chain([now]).collect();
         }
     }
