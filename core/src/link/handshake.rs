@@ -35,7 +35,8 @@ use crate::id::AppTerm;
 /// about what they cannot reach, masters answer
 /// [`Request::Health`](crate::control::Request::Health), and tasks read state in an LSM tree. With
 /// version 14, sinks show their [last records](crate::tail), and apps
-/// [ask for executors](crate::control::Demand).
+/// [ask for executors](crate::control::Demand). With version 15, tasks read SST files whose
+/// entries share their keys.
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff
 /// [`Request::Forget`]: crate::control::Request::Forget
@@ -46,7 +47,7 @@ use crate::id::AppTerm;
 /// [`Command::ReplayGroup`]: crate::host::command::Command::ReplayGroup
 /// [`ControlMessage::Successor`]: crate::control::ControlMessage::Successor
 /// [`ControlMessage::TroubledReport`]: crate::control::ControlMessage::TroubledReport
-pub const VERSIONS: Versions = Versions { lowest: 2, highest: 14 };
+pub const VERSIONS: Versions = Versions { lowest: 2, highest: 15 };
 
 /// A range of protocol versions, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

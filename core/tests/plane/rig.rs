@@ -295,6 +295,7 @@ impl Plane {
             wall: restore.wall,
             out: Vec::new(),
             store: restore.store,
+            deleted: BTreeMap::new(),
             snapshots: BTreeMap::new(),
             finished: None,
             failed: None,
@@ -347,6 +348,8 @@ pub(crate) struct Rig {
     /// What the task has sent, by channel.
     pub(crate) out: Vec<(ChannelId, Item)>,
     pub(crate) store: BTreeMap<String, Vec<u8>>,
+    /// What the task has deleted from the store.
+    pub(crate) deleted: BTreeMap<String, Vec<u8>>,
     pub(crate) snapshots: BTreeMap<u64, TaskSnapshot>,
     pub(crate) finished: Option<TaskSnapshot>,
     pub(crate) failed: Option<String>,
@@ -577,6 +580,12 @@ impl Rig {
             StoreRequest::Get { .. } if self.unread > 0 => {
                 self.unread -= 1;
                 StoreReply::Failed { reason: "it is busy".to_owned(), retriable: true }
+            }
+            StoreRequest::Delete { name } => {
+                let mut named = self.snapshots.values().flat_map(|snapshot| &snapshot.chain);
+                assert!(named.all(|it| it.name != name), "a snapshot needs {name}");
+                self.deleted.extend([self.store.remove_entry(&name).expect("it is stored")]);
+                StoreReply::Done
             }
             get @ StoreRequest::Get { .. } => get.perform(&mut self.store),
             other => panic!("{other:?}"),

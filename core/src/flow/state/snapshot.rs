@@ -26,7 +26,7 @@ use core::ops::Range;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::group::Change;
-use super::lsm::{LSM_VERSION, PAGES_VERSION};
+use super::lsm::{LSM_FORMATS, LSM_VERSION};
 use crate::api::key::{Key, KeyArena};
 use crate::api::record::{Malformed, Record, take, type_name};
 use crate::api::state::State;
@@ -60,8 +60,9 @@ pub enum SnapshotError {
     /// A program with another format wrote it.
     #[error(
         "the snapshot has format version {found}, this program reads versions up to \
-         {SNAPSHOT_VERSION}, and {LSM_VERSION} or {PAGES_VERSION} for a large state: use the \
-         program that wrote it"
+         {SNAPSHOT_VERSION}, and {LSM_VERSION} to {} for a large state: use the program that \
+         wrote it",
+        LSM_FORMATS[LSM_FORMATS.len() - 1].0
     )]
     Version {
         /// Its version.

@@ -36,6 +36,8 @@ const KEY_BYTES_MAX: usize = 3 << 10;
 const KEY_ENTRIES_MAX: usize = 32;
 /// The end of a list is written with each flush until it has this length, and then once more.
 const PAGE_BYTES: usize = 2 << 10;
+/// A shorter key is repeated: that costs little, and earlier builds can read it.
+const SHARED_KEY_BYTES_MIN: usize = 24;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
@@ -71,7 +73,7 @@ impl Limits {
             lsm_from,
             compacts_whole_from: 4,
             compaction: CompactionPolicy { fewest: 2, most: 8 },
-            lengths: Lengths { file: 300 * block, block },
+            lengths: Lengths { file: 300 * block, block, shared_key: SHARED_KEY_BYTES_MIN },
             budget: Budget::default(),
             paging: Paging {
                 key_bytes: 24,
@@ -87,7 +89,8 @@ impl Limits {
             uninterrupted_timers: 1,
             slice: 3 + block / 10,
         };
-        let sparse = Self { budget: Budget { filters: 256, indexes: 256 }, ..tiny(24, 8, 1) };
+        let mut sparse = Self { budget: Budget { filters: 256, indexes: 256 }, ..tiny(24, 8, 1) };
+        sparse.lengths.shared_key = 2;
         // The first has memory for three keys: each counts as present, and with its entry.
         let rare = [tiny(6, 6, 1), sparse, tiny(100, 20, 100), tiny(usize::MAX, 1, 20)];
         F::choose(Rare::Layers, Self::of_share(usize::MAX), &rare)
@@ -102,7 +105,7 @@ impl Limits {
             lsm_from: LSM_FROM_BYTES,
             compacts_whole_from: 12,
             compaction: CompactionPolicy { fewest: 4, most: SORTED_RUNS_MAX },
-            lengths: Lengths { file, block: SST_BLOCK_BYTES },
+            lengths: Lengths { file, block: SST_BLOCK_BYTES, shared_key: SHARED_KEY_BYTES_MIN },
             budget: Budget { filters: share / FILTERS_IN_SHARE, indexes: share / INDEXES_IN_SHARE },
             paging: Paging {
                 key_bytes: KEY_BYTES_MAX,

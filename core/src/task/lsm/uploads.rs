@@ -1,8 +1,11 @@
 //! The SST files and manifests that a task writes, and the snapshots that wait for them.
 //!
 //! An SST file is named after the first snapshot that can list it. That snapshot lists it even if a
-//! compaction has replaced it by then, and waits for it. So retention never takes a needed SST file
+//! compaction has just replaced it, and waits for it. So retention never takes a needed SST file
 //! for an orphan, and deletes every other one in the usual way.
+//!
+//! With long epochs, most SST files are replaced before that snapshot. No manifest has named these,
+//! so the task deletes them itself. Otherwise they would stay for up to three epochs.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
@@ -14,8 +17,9 @@ use super::super::snapshot::{Snapshots, refusal_error};
 use super::super::store::Requests;
 use crate::api::sink::ObjectRef;
 use crate::effect::Effect;
+use crate::flow::state::lsm::SstHandle;
 use crate::id::{Epoch, Token};
-use crate::request::{Blob, StoreReply};
+use crate::request::{Blob, StoreReply, StoreRequest};
 use crate::time::Time;
 
 /// A snapshot that is complete when the uploads up to a number are.
@@ -31,8 +35,8 @@ pub(super) struct Uploads {
     requests: Requests<u64>,
     open: BTreeSet<u64>,
     count: u64,
-    /// The SST files that no snapshot has listed.
-    unlisted: Vec<ObjectRef>,
+    /// The SST files that no snapshot has listed, each with the number of its upload.
+    unlisted: Vec<(u64, SstHandle)>,
     /// Bytes that were written since the last snapshot.
     bytes: u64,
     waiting: VecDeque<Waiting>,
@@ -61,9 +65,9 @@ impl Uploads {
         format!("{}-{}", snapshots.name(epoch), self.count + 1)
     }
 
-    pub(super) fn put_sst(&mut self, (object, content): (ObjectRef, Blob), token: Token) {
-        self.put(object.name.clone(), content, token);
-        self.unlisted.push(object);
+    pub(super) fn put_sst(&mut self, (file, content): (SstHandle, Blob), token: Token) {
+        self.put(file.object().name.clone(), content, token);
+        self.unlisted.push((self.count, file));
     }
 
     pub(super) fn put(&mut self, name: String, content: Blob, token: Token) {
@@ -80,7 +84,7 @@ impl Uploads {
         files: impl Iterator<Item = &'a ObjectRef>,
         manifest: ObjectRef,
     ) {
-        let mut chain = core::mem::take(&mut self.unlisted);
+        let mut chain = Vec::from_iter(self.unlisted.drain(..).map(|it| it.1.object().clone()));
         chain.extend(files.cloned());
         chain.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         chain.dedup();
@@ -119,16 +123,24 @@ impl Uploads {
         now: Time,
         token: Token,
         reply: StoreReply,
-        next_token: impl FnOnce() -> Token,
+        mut next_token: impl FnMut() -> Token,
         fx: &mut Vec<Effect>,
     ) -> Result<Option<String>, TaskError> {
-        let Some(request) = self.requests.on_reply(now, token, &reply, next_token, fx) else {
+        let Some(request) = self.requests.on_reply(now, token, &reply, &mut next_token, fx) else {
             return Ok(None);
         };
         if reply != StoreReply::Done {
             return Err(refusal_error(&request.name, &reply));
         }
         self.open.remove(&request.purpose);
+        let is_garbage = |(number, file): &mut (u64, SstHandle)| {
+            file.is_obsolete() && !self.open.contains(number)
+        };
+        for (_, file) in self.unlisted.extract_if(.., is_garbage) {
+            // Nothing waits for the answer: after a failure, retention finds it as an orphan.
+            let request = StoreRequest::Delete { name: file.object().name.clone() };
+            fx.push(Effect::Store { token: next_token(), request });
+        }
         Ok(Some(request.name))
     }
 }

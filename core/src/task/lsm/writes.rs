@@ -225,6 +225,7 @@ impl LsmBackend {
             last.object.clone(),
         );
         self.last_manifest = Some(last);
+        self.tree.on_listed();
     }
 
     pub(super) fn is_behind_with_compactions(&self, cx: &Context<'_>) -> bool {
@@ -289,7 +290,9 @@ impl LsmBackend {
                     cx.uploads.put_sst(file, cx.snapshots.new_token());
                 }
             }
+            // Loads wait for a debt, and the next barrier may be behind them.
             if !reading.is_open()
+                && (self.throttle.has_debt() || !self.tree.defers(compaction, limits.compaction))
                 && let Some(read) = compaction.read(&self.tree, limits.range_bytes)
             {
                 reading.start(read, || cx.snapshots.new_token());

@@ -6,6 +6,7 @@ mod operators;
 mod pages;
 mod pauses;
 mod script;
+mod space;
 pub(crate) mod store;
 mod timers;
 
@@ -16,7 +17,7 @@ use gear_core::api::window::WINDOW_END;
 use gear_core::api::{Either, Owned, Record, Window};
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Settings, Stream, Tumbling, Within};
-use gear_core::flow::state::lsm::{LSM_VERSION, PAGES_VERSION, is_lsm, is_sst_file};
+use gear_core::flow::state::lsm::{LSM_FORMATS, LSM_VERSION, PAGES_VERSION, is_lsm, is_sst_file};
 use gear_core::host::{Fault, Faults, Rare};
 use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::time::{Duration, WallTime};
@@ -496,6 +497,7 @@ fn the_bytes_of_lsm_change_only_with_their_version() {
     give_all(&mut windows, |key| 1_000 * key as i64);
     commit(&mut windows, 1);
     assert!(has_lsm(&join, 1) && has_lsm(&windows, 1));
+    windows.store.append(&mut windows.deleted);
     let digests = [counts.store, sorted.store, distinct.store, join.store, windows.store]
         .map(|store| store.values().fold(0, |crc, bytes| crc32c::crc32c_append(crc, bytes)));
     assert_eq!(
@@ -507,7 +509,7 @@ fn the_bytes_of_lsm_change_only_with_their_version() {
 
 #[test]
 fn lsm_of_another_version_are_refused() {
-    for version in [LSM_VERSION as u8 - 1, PAGES_VERSION as u8 + 1] {
+    for version in [LSM_VERSION as u8 - 1, LSM_FORMATS[3].0 as u8 + 1] {
         let mut stored = stored(&counts());
         for object in &mut stored.snapshots[0].chain {
             let bytes = stored.store.get_mut(&object.name).expect("it is stored");

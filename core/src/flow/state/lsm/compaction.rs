@@ -8,16 +8,18 @@ use alloc::vec::Vec;
 
 use super::entry::{Encoded, Entry, for_each_key};
 use super::read::Read;
-use super::sst::{Lengths, SstWriter, Written};
+use super::sst::{Lengths, SstHandle, SstWriter, Written};
 use super::{LsmTree, RunId, Size};
 use crate::api::record::Malformed;
-use crate::api::sink::ObjectRef;
 use crate::request::Blob;
 
 /// With those that are being compacted, a task has at most this many times
 /// [`CompactionPolicy::most`] sorted runs. Only one that is restarted again and again before its
 /// compactions end comes near that.
 const RUNS_TIMES_MAX: usize = 4;
+/// In one epoch, large compactions replace about this fraction of the last manifest's bytes. The
+/// store keeps these for two more epochs, so a fast disk would otherwise get the state three times.
+const REPLACED_PER_EPOCH: u64 = 4;
 
 /// When sorted runs are compacted.
 #[derive(Clone, Copy, Debug)]
@@ -79,6 +81,14 @@ impl LsmTree {
     ) -> bool {
         self.count() > RUNS_TIMES_MAX * most
             || self.count() > most && self.count() - self.first_free(running) > most
+    }
+
+    /// True if a compaction waits for the next manifest, to save space. Small ones continue, and so
+    /// do all if there are many sorted runs.
+    pub(crate) fn defers(&self, compaction: &Compaction, rules: CompactionPolicy) -> bool {
+        let allowance = self.size().bytes / REPLACED_PER_EPOCH;
+        self.replaced_bytes.min(compaction.bytes) > allowance
+            && self.count() <= rules.slowdown_trigger()
     }
 
     /// The compaction that is due beside those that run. If `wants_all`, it reads all sorted runs,
@@ -162,7 +172,7 @@ impl Compaction {
         tree: &mut LsmTree,
         lengths: Lengths,
         name: impl FnOnce() -> String,
-    ) -> Option<(ObjectRef, Blob)> {
+    ) -> Option<(SstHandle, Blob)> {
         if !self.has_ended() && !self.writer.is_full(lengths) {
             return None;
         }

@@ -7,6 +7,10 @@
 //! Integers are little endian, and lengths in an entry LEB128. The two lowest bits are the flag of
 //! a snapshot's entry. Then follow one bit for the table of timers, one for each timer entry, and
 //! one for the table of pages.
+//!
+//! The states and timers of a key all end with that key. So with the next bit, the key of an entry
+//! continues with the end of that of its *anchor*: the last entry before it that has its whole key,
+//! and the same hash. One byte behind the timers says where that end begins.
 
 use alloc::vec::Vec;
 
@@ -19,6 +23,7 @@ const FLAG: u8 = 0b11;
 const IS_TIMER: u8 = 0b100;
 const HAS_TIMER: [u8; 2] = [0b1000, 0b1_0000];
 const IS_PAGE: u8 = 0b10_0000;
+const SHARES_KEY: u8 = 0b100_0000;
 const ENTRY: &str = "entry";
 
 /// Something for event time, and the same for the wall clock.
@@ -59,13 +64,22 @@ impl Entry<'_> {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        self.encode_sharing(None, out);
+    }
+
+    /// The key continues with that of the anchor, from the byte `shared_from` on.
+    #[inline]
+    pub(super) fn encode_sharing(&self, shared_from: Option<u8>, out: &mut Vec<u8>) {
         let timers = self.timers.iter().flatten();
         let key_len = (usize::BITS - (self.key.len() | 1).leading_zeros()).div_ceil(7) as usize;
+        let head = 1 + 8 * timers.clone().count() + shared_from.iter().len() + key_len;
         u64::encode(&self.hash, out);
-        put_len(1 + 8 * timers.clone().count() + key_len + self.key.len() + self.value.len(), out);
+        put_len(head + self.key.len() + self.value.len(), out);
         let has_timer = |clock: usize| self.timers[clock].map_or(0, |_| HAS_TIMER[clock]);
-        out.push(self.flag | self.table as u8 | has_timer(EVENT) | has_timer(WALL));
+        let shares = shared_from.map_or(0, |_| SHARES_KEY);
+        out.push(self.flag | self.table as u8 | has_timer(EVENT) | has_timer(WALL) | shares);
         timers.for_each(|at| i64::encode(at, out));
+        out.extend(shared_from);
         put_len(self.key.len(), out);
         out.extend_from_slice(self.key);
         out.extend_from_slice(self.value);
@@ -92,12 +106,29 @@ impl<'a> Encoded<'a> {
 
     #[inline]
     pub(crate) fn decode(self) -> Result<Entry<'a>, Malformed> {
+        match self.decode_sharing()? {
+            (entry, None) => Ok(entry),
+            _ => Err(Malformed::new(ENTRY)),
+        }
+    }
+
+    /// Appends the entry with its whole key, if it shares that with `anchor`. False if it does not.
+    pub(super) fn expand(self, anchor: Self, out: &mut Vec<u8>) -> Result<bool, Malformed> {
+        let (entry, Some(from)) = self.decode_sharing()? else { return Ok(false) };
+        let end = anchor.decode()?.key.get(from.into()..).ok_or(Malformed::new(ENTRY))?;
+        Entry { key: &[entry.key, end].concat(), ..entry }.encode(out);
+        Ok(true)
+    }
+
+    /// The entry, and what [`Entry::encode_sharing`] has got.
+    #[inline]
+    fn decode_sharing(self) -> Result<(Entry<'a>, Option<u8>), Malformed> {
         let input = &mut { self.bytes };
         let hash = u64::decode(input)?;
         take_len(input, ENTRY)?;
         let bits = u8::decode(input)?;
         let flag = bits & FLAG;
-        let table = match (bits & !(FLAG | HAS_TIMER[EVENT] | HAS_TIMER[WALL]), flag) {
+        let table = match (bits & !(FLAG | HAS_TIMER[EVENT] | HAS_TIMER[WALL] | SHARES_KEY), flag) {
             (0, ..=GROWTH) => TableKind::Values,
             (IS_TIMER, ..=GROWTH) => TableKind::Timers,
             (IS_PAGE, ..GROWTH) => TableKind::Pages,
@@ -105,9 +136,10 @@ impl<'a> Encoded<'a> {
         };
         let mut timer = |clock: usize| (bits & HAS_TIMER[clock] != 0).then(|| i64::decode(input));
         let timers = [timer(EVENT).transpose()?, timer(WALL).transpose()?];
+        let shared = (bits & SHARES_KEY != 0).then(|| u8::decode(input)).transpose()?;
         let len = take_len(input, ENTRY)?;
         let key = take(input, len, ENTRY)?;
-        Ok(Entry { hash, table, flag, timers, key, value: input })
+        Ok((Entry { hash, table, flag, timers, key, value: input }, shared))
     }
 }
 

@@ -24,14 +24,35 @@ pub const LSM_VERSION_SINCE: u16 = 13;
 pub const PAGES_VERSION: u16 = 6;
 /// The first version of the protocol between processes whose builds read that format.
 pub const PAGES_VERSION_SINCE: u16 = 14;
-const HEADER_WITH_PAGES: [u8; 6] = [b'G', b'S', b'N', b'P', PAGES_VERSION as u8, 0];
-/// What SST files and other manifests begin with.
-pub(super) const HEADER: [u8; 6] = [b'G', b'S', b'N', b'P', LSM_VERSION as u8, 0];
+/// With entries that share their keys, a manifest's format is this much higher.
+const SHARED_KEYS: u16 = 2;
+const SHARED_KEYS_SINCE: u16 = 15;
+/// Each format of manifests, with the first version of the protocol whose builds read it. A
+/// manifest has the lowest one that fits, so that earlier builds can continue where possible.
+pub const LSM_FORMATS: [(u16, u16); 4] = [
+    (LSM_VERSION, LSM_VERSION_SINCE),
+    (PAGES_VERSION, PAGES_VERSION_SINCE),
+    (LSM_VERSION + SHARED_KEYS, SHARED_KEYS_SINCE),
+    (PAGES_VERSION + SHARED_KEYS, SHARED_KEYS_SINCE),
+];
+/// What SST files begin with.
+pub(super) const HEADER: [u8; 6] = header(false, false);
+
+const fn header(has_pages: bool, shares_keys: bool) -> [u8; 6] {
+    let version = if has_pages { PAGES_VERSION } else { LSM_VERSION };
+    [b'G', b'S', b'N', b'P', (version + if shares_keys { SHARED_KEYS } else { 0 }) as u8, 0]
+}
+
+/// What [`header`] has got for an object that begins like this.
+fn features(beginning: &[u8]) -> Option<(bool, bool)> {
+    let all = [(false, false), (true, false), (false, true), (true, true)];
+    all.into_iter().find(|(pages, keys)| beginning.starts_with(&header(*pages, *keys)))
+}
 
 /// True if an object of a chain that begins like this is an SST file or a manifest.
 #[must_use]
 pub fn is_lsm(beginning: &[u8]) -> bool {
-    beginning.starts_with(&HEADER) || beginning.starts_with(&HEADER_WITH_PAGES)
+    features(beginning).is_some()
 }
 
 /// True if this is the name of an SST file of a large state. SST files are read in
@@ -58,23 +79,23 @@ pub(crate) struct Manifest {
     runs: Vec<Vec<Span>>,
     /// Only for a task whose keys expire lazily.
     pub(crate) history: Option<History>,
-    /// The header says this.
+    /// The header says these.
     #[serde(skip)]
     pub(crate) has_pages: bool,
+    #[serde(skip)]
+    shares_keys: bool,
 }
 
 impl Manifest {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let malformed = |what| SnapshotError::Malformed { at: HEADER.len(), what };
-        let mut rest = bytes
-            .get(HEADER.len()..)
-            .filter(|_| is_lsm(bytes))
-            .ok_or(SnapshotError::NotASnapshot)?;
+        let (has_pages, shares_keys) = features(bytes).ok_or(SnapshotError::NotASnapshot)?;
+        let mut rest = &bytes[HEADER.len()..];
         let block = take_block(&mut rest).filter(|_| rest.is_empty());
         let block = block.ok_or(malformed("its list of SST files is damaged"))?;
         let manifest = postcard::from_bytes(block).ok().filter(Self::is_consistent);
         let manifest = manifest.ok_or(malformed("its list of SST files contradicts itself"))?;
-        Ok(Self { has_pages: bytes.starts_with(&HEADER_WITH_PAGES), ..manifest })
+        Ok(Self { has_pages, shares_keys, ..manifest })
     }
 
     fn is_consistent(&self) -> bool {
@@ -107,9 +128,10 @@ impl LsmTree {
             run.spans.iter().map(|span| Span { file: indexes[span.file], ..*span }).collect()
         };
         let runs = self.runs.iter().map(spans).collect();
+        let Self { has_pages, shares_keys, .. } = *self;
         let manifest =
-            Manifest { snapshot, groups, done, files, runs, history, has_pages: self.has_pages };
-        let mut bytes = if self.has_pages { HEADER_WITH_PAGES } else { HEADER }.to_vec();
+            Manifest { snapshot, groups, done, files, runs, history, has_pages, shares_keys };
+        let mut bytes = header(has_pages, shares_keys).to_vec();
         put_block(
             &postcard::to_allocvec(&manifest).expect("invariant: it has only lists"),
             &mut bytes,
@@ -121,6 +143,7 @@ impl LsmTree {
     /// have different hashes, so their sorted runs can be put together in any way that keeps their
     /// order.
     pub(crate) fn restore(&mut self, manifest: Manifest, (first, last): (u64, u64)) {
+        self.shares_keys |= manifest.shares_keys;
         // Tasks share SST files after scaling, so two manifests can name the same one.
         let known = self.files.iter().enumerate();
         let known =

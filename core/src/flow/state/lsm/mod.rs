@@ -39,12 +39,13 @@ use self::filter::Filter;
 pub(crate) use self::filter::spread_hash;
 pub(crate) use self::manifest::Manifest;
 pub use self::manifest::{
-    LSM_VERSION, LSM_VERSION_SINCE, PAGES_VERSION, PAGES_VERSION_SINCE, is_lsm, is_sst_file,
+    LSM_FORMATS, LSM_VERSION, LSM_VERSION_SINCE, PAGES_VERSION, PAGES_VERSION_SINCE, is_lsm,
+    is_sst_file,
 };
 pub use self::outside::{Found, Outside};
 pub(crate) use self::read::{Answer, Covers, FAILURES_MAX, Read};
 use self::sst::{Index, SstInfo};
-pub(crate) use self::sst::{Lengths, SstWriter, Unsorted, Written};
+pub(crate) use self::sst::{Lengths, SstHandle, SstWriter, Unsorted, Written};
 pub(crate) use self::timer_entries::Due;
 use self::timer_entries::{Cursor, Taken};
 use crate::api::sink::ObjectRef;
@@ -112,6 +113,8 @@ struct SstFile {
     cursors: ByClock<Option<Cursor>>,
     /// Taken from this SST file, or from those that it was compacted from.
     taken: Taken,
+    /// A manifest names it, so the store keeps it for two more epochs when it is replaced.
+    is_listed: bool,
 }
 
 impl SstFile {
@@ -140,6 +143,10 @@ pub(crate) struct LsmTree {
     pub(crate) budget: Budget,
     /// Its SST files may have pages, so earlier releases must refuse its manifest.
     pub(crate) has_pages: bool,
+    /// The same for entries that share their keys.
+    shares_keys: bool,
+    /// The bytes of the SST files of the last manifest that have been replaced since.
+    replaced_bytes: u64,
     /// Bytes of memory, without the contents of SST files.
     bytes: usize,
     /// The timer entries up to these times have run.
@@ -201,12 +208,13 @@ impl LsmTree {
             content: None,
             cursors: [None, None],
             taken: [None; 2],
+            is_listed: true,
         });
         slot
     }
 
     /// Adds an SST file of a flush to the newest sorted run. Gives what has to be stored.
-    pub(crate) fn add(&mut self, id: RunId, name: String, file: Written) -> (ObjectRef, Blob) {
+    pub(crate) fn add(&mut self, id: RunId, name: String, file: Written) -> (SstHandle, Blob) {
         // Its timer entries are new, also those that sort before the ones that were taken.
         let added = self.add_at(id, self.runs.len(), name, file, [None; 2]);
         self.drop_unreferenced_files();
@@ -223,13 +231,14 @@ impl LsmTree {
         name: String,
         written: Written,
         taken: Taken,
-    ) -> (ObjectRef, Blob) {
-        let Written { bytes, mut info, index, filter } = written;
+    ) -> (SstHandle, Blob) {
+        let Written { bytes, mut info, index, filter, shares_keys } = written;
         info.object.name = name;
-        let (object, (first, last)) = (info.object.clone(), info.hashes);
+        self.shares_keys |= shares_keys;
+        let (first, last) = info.hashes;
         let (slot, content) = (self.insert(info), Blob::from(bytes));
         if let Some(file) = &mut self.files[slot] {
-            file.taken = taken;
+            (file.taken, file.is_listed) = (taken, false);
             (file.index, file.filter) = (Some(index), Some(filter));
             file.content = Some(content.clone());
         }
@@ -238,13 +247,19 @@ impl LsmTree {
             at
         });
         self.runs[number].spans.push(Span { file: slot, first, last });
-        (object, content)
+        (SstHandle(Arc::clone(&self.file(slot).info)), content)
     }
 
     /// The store has confirmed an object.
     pub(crate) fn on_stored(&mut self, name: &str) {
         let files = self.files.iter_mut().flatten().filter(|file| file.content.is_some());
         files.filter(|file| file.info.object.name == name).for_each(|file| file.content = None);
+    }
+
+    /// A manifest names the present SST files.
+    pub(crate) fn on_listed(&mut self) {
+        self.files.iter_mut().flatten().for_each(|file| file.is_listed = true);
+        self.replaced_bytes = 0;
     }
 
     /// Forgets all sorted runs, because the next one has every entry.
@@ -269,7 +284,11 @@ impl LsmTree {
         for (slot, hull) in self.files.iter_mut().zip(hulls) {
             match (&mut *slot, hull) {
                 (Some(file), Some(hull)) => file.hull = hull,
-                _ => *slot = None,
+                _ => {
+                    let listed = slot.take().filter(|file| file.is_listed);
+                    let bytes = listed.map_or(0, |file| file.info.object.len);
+                    self.replaced_bytes = self.replaced_bytes.saturating_add(bytes);
+                }
             }
         }
         self.enforce_budget();

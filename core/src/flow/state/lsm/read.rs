@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cell::OnceCell;
 use core::ops::Range;
 
 use super::entry::{Encoded, FRAME, take_block};
@@ -67,6 +68,8 @@ pub(crate) struct Read {
 pub(crate) struct Answer {
     read: Read,
     reply: Vec<u8>,
+    /// The entries that share their keys, each with its whole key.
+    expanded: OnceCell<Vec<u8>>,
 }
 
 impl Read {
@@ -126,7 +129,7 @@ impl Answer {
     /// # Errors
     /// If a block has the right checksum, but no entries.
     pub(crate) fn entries(&self) -> Result<Vec<Encoded<'_>>, String> {
-        let mut entries = Vec::new();
+        let (mut entries, mut expanded, mut places) = (Vec::new(), Vec::new(), Vec::new());
         for (piece, mut bytes) in self.read.pieces_with_bytes(&self.reply) {
             let Content::Entries { first, last } = piece.content else { continue };
             let mut keys = match &self.read.covers {
@@ -135,6 +138,7 @@ impl Answer {
             };
             while let Some((frame, rest)) = bytes.split_first_chunk::<FRAME>() {
                 let len = u32::from_le_bytes([frame[0], frame[1], frame[2], frame[3]]);
+                let mut anchor: Option<Encoded<'_>> = None;
                 let mut block;
                 (block, bytes) = rest.split_at(len as usize);
                 while !block.is_empty() {
@@ -150,10 +154,21 @@ impl Answer {
                             }
                             keys.first() == Some(&entry.hash)
                         });
-                    entries.extend(is_wanted.then_some(entry));
+                    if !is_wanted {
+                        continue;
+                    }
+                    let (at, of_hash) = (expanded.len(), anchor.filter(|it| it.hash == entry.hash));
+                    match of_hash.map_or(Ok(false), |it| entry.expand(it, &mut expanded)) {
+                        Ok(true) => places.push((entries.len(), at..expanded.len())),
+                        Ok(false) => anchor = Some(entry),
+                        Err(_) => return Err(piece.describe_damage()),
+                    }
+                    entries.push(entry);
                 }
             }
         }
+        let expanded = self.expanded.get_or_init(|| expanded);
+        places.into_iter().for_each(|(index, bytes)| entries[index].bytes = &expanded[bytes]);
         // This keeps the order of the sorted runs, and only merges the runs that are sorted
         // already.
         entries.sort_by_key(|entry| entry.hash);
@@ -316,7 +331,7 @@ impl LsmTree {
         if read.covers == Covers::Nothing {
             self.enforce_budget();
         }
-        result.map(|()| Answer { read, reply })
+        result.map(|()| Answer { read, reply, expanded: OnceCell::new() })
     }
 
     /// Keeps what a block says about its SST file. None if it is malformed.

@@ -8,6 +8,7 @@
 //! one block with the index
 //! ```
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -29,6 +30,9 @@ const LONG: usize = 4;
 const TIMER_ENTRY_BYTES: usize = 16;
 /// A block of timer entries has at least this many, unless blocks are shorter.
 const BLOCK_TIMERS_MIN: usize = 16;
+/// The most entries that share the key of one anchor. So a read is at most this many times as large
+/// in memory.
+const SHARERS_MAX: usize = 7;
 
 /// What a manifest says about an SST file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -145,6 +149,8 @@ pub(super) fn timers_in(block: &[u8]) -> impl Iterator<Item = (i64, u64)> {
 pub(crate) struct Lengths {
     pub(crate) file: usize,
     pub(crate) block: usize,
+    /// The fewest bytes of a key that an entry leaves to its anchor.
+    pub(crate) shared_key: usize,
 }
 
 /// Builds an SST file from entries that come in the order of their hashes.
@@ -155,6 +161,10 @@ pub(crate) struct SstWriter {
     hashes: Vec<u64>,
     timers: ByClock<Vec<(i64, u64)>>,
     entries: u64,
+    /// Where the key of the anchor is, and how many further entries may share it.
+    anchor: Range<usize>,
+    sharers_left: usize,
+    shares_keys: bool,
 }
 
 /// An SST file that has no name yet.
@@ -163,6 +173,21 @@ pub(crate) struct Written {
     pub(super) info: SstInfo,
     pub(super) index: Index,
     pub(super) filter: Filter,
+    pub(super) shares_keys: bool,
+}
+
+/// An SST file that its writer has handed to a tree.
+pub(crate) struct SstHandle(pub(super) Arc<SstInfo>);
+
+impl SstHandle {
+    pub(crate) fn object(&self) -> &ObjectRef {
+        &self.0.object
+    }
+
+    /// True if the tree has dropped it, and no read of it is under way.
+    pub(crate) fn is_obsolete(&self) -> bool {
+        Arc::strong_count(&self.0) == 1
+    }
 }
 
 impl SstWriter {
@@ -180,8 +205,10 @@ impl SstWriter {
     }
 
     pub(crate) fn put(&mut self, entry: &Entry<'_>, lengths: Lengths) {
-        self.begin_entry(entry, lengths);
-        entry.encode(&mut self.bytes);
+        if !self.begin_entry(entry, lengths) {
+            entry.encode(&mut self.bytes);
+            self.note_anchor(entry);
+        }
     }
 
     /// As [`Self::put`], for an entry whose encoding is at hand.
@@ -192,24 +219,49 @@ impl SstWriter {
         encoded: Encoded<'_>,
         lengths: Lengths,
     ) {
-        self.begin_entry(entry, lengths);
-        self.bytes.extend_from_slice(encoded.bytes);
+        if !self.begin_entry(entry, lengths) {
+            self.bytes.extend_from_slice(encoded.bytes);
+            self.note_anchor(entry);
+        }
     }
 
+    /// The entry has just been written with its whole key.
     #[inline]
-    fn begin_entry(&mut self, entry: &Entry<'_>, lengths: Lengths) {
+    fn note_anchor(&mut self, entry: &Entry<'_>) {
+        let end = self.bytes.len() - entry.value.len();
+        (self.anchor, self.sharers_left) = (end - entry.key.len()..end, SHARERS_MAX);
+    }
+
+    /// Writes the entry if it can share the key of the anchor.
+    fn put_sharing(&mut self, entry: &Entry<'_>, fewest: usize) -> bool {
+        let pairs = self.bytes[self.anchor.clone()].iter().rev().zip(entry.key.iter().rev());
+        let shared = pairs.take_while(|(one, other)| one == other).count();
+        let from = u8::try_from(self.anchor.len() - shared).ok().filter(|_| shared >= fewest);
+        if from.is_some() {
+            let key = &entry.key[..entry.key.len() - shared];
+            Entry { key, ..*entry }.encode_sharing(from, &mut self.bytes);
+            (self.sharers_left, self.shares_keys) = (self.sharers_left - 1, true);
+        }
+        from.is_some()
+    }
+
+    /// True if it has written the entry, which shares its key.
+    #[inline]
+    fn begin_entry(&mut self, entry: &Entry<'_>, lengths: Lengths) -> bool {
         if self.hashes.last() != Some(&entry.hash) {
             let block = self.index.entries.offsets.last();
             if block.is_none_or(|at| self.bytes.len() - *at as usize >= lengths.block) {
                 self.next_block(entry.hash, lengths);
             }
             self.hashes.push(entry.hash);
+            self.sharers_left = 0;
         }
         self.entries += 1;
         for (timers, at) in self.timers.iter_mut().zip(entry.timers) {
             // At the end of time, a pass loads every key.
             timers.extend(at.filter(|at| *at < i64::MAX).map(|at| (at, entry.hash)));
         }
+        self.sharers_left > 0 && self.put_sharing(entry, lengths.shared_key)
     }
 
     fn next_block(&mut self, hash: u64, lengths: Lengths) {
@@ -237,7 +289,8 @@ impl SstWriter {
 
     /// Completes the SST file, if it has any entry. The next one begins.
     pub(crate) fn finish(&mut self, is_oldest: bool, lengths: Lengths) -> Option<Written> {
-        let Self { mut bytes, mut index, hashes, mut timers, entries } = core::mem::take(self);
+        let Self { mut bytes, mut index, hashes, mut timers, entries, shares_keys, .. } =
+            core::mem::take(self);
         let range = (*hashes.first()?, *hashes.last()?);
         end_block(*index.entries.offsets.last()? as usize, &mut bytes);
         index.entries.offsets.push(bytes.len() as u64);
@@ -275,7 +328,7 @@ impl SstWriter {
             filter: filter_at,
             index: index_at,
         };
-        Some(Written { bytes, info, index, filter })
+        Some(Written { bytes, info, index, filter, shares_keys })
     }
 }
 

@@ -13,7 +13,7 @@ use crate::flow::state::snapshot::{GROWTH, LIVE, TOMBSTONE};
 use crate::request::{StoreReply, StoreRequest};
 
 const ALL: (u64, u64) = (0, u64::MAX);
-const LENGTHS: Lengths = Lengths { file: 150, block: 40 };
+const LENGTHS: Lengths = Lengths { file: 150, block: 40, shared_key: 1 };
 
 /// Two keys share each hash.
 fn hash(key: u8) -> u64 {
@@ -33,7 +33,8 @@ impl Rig {
         Self { tree: LsmTree::new([-1; 2]), ..Self::default() }
     }
 
-    fn keep(&mut self, (object, content): (ObjectRef, Blob)) {
+    fn keep(&mut self, (file, content): (SstHandle, Blob)) {
+        let object = file.object();
         self.store.insert(object.name.clone(), content.to_vec());
         self.tree.on_stored(&object.name);
     }
@@ -293,7 +294,7 @@ const KEYS: u64 = 50_000;
 
 /// One sorted run with the hashes from 1 to [`KEYS`], each with a timer entry.
 fn many_small_ssts() -> Rig {
-    let (mut rig, lengths) = (Rig::new(), Lengths { file: 256 << 10, block: 4_000 });
+    let (mut rig, lengths) = (Rig::new(), Lengths { file: 256 << 10, block: 4_000, ..LENGTHS });
     let (run, mut writer) = (rig.tree.new_run(), SstWriter::default());
     for hash in 1..=KEYS {
         let timers = [Some((u64::hash(&hash, 0) >> 2) as i64), None];
@@ -336,7 +337,7 @@ fn the_timers_of_many_small_ssts_take_little_memory_and_few_requests() {
 
 #[test]
 fn a_pass_reads_few_bytes_twice_however_many_small_lsm_there_are() {
-    let (mut rig, lengths) = (Rig::new(), Lengths { file: usize::MAX / 2, block: 100 });
+    let (mut rig, lengths) = (Rig::new(), Lengths { file: usize::MAX / 2, block: 100, ..LENGTHS });
     // Keys and the length of their values: a large sorted run, small ones, and one with large keys.
     for (run, (keys, len)) in
         [(10_000, 90)].into_iter().chain([(60, 90); 25]).chain([(3, 50_000)]).enumerate()
@@ -427,4 +428,62 @@ fn a_manifest_with_a_wrong_byte_is_refused() {
             Manifest::decode(&damaged).is_err() && Manifest::decode(&manifest[..place]).is_err()
         );
     }
+}
+
+proptest! {
+    #[test]
+    fn entries_that_share_the_ends_of_their_keys_come_back_whole(
+        keys in prop::collection::vec((0..4_u64, "[ab]{0,3}", 0..3_usize), 1..60),
+    ) {
+        let whole = |(hash, start, end): (_, String, usize)| (hash, start + &"x".repeat(99 * end));
+        let mut keys = Vec::from_iter(keys.into_iter().map(whole));
+        keys.sort_by_key(|(hash, _)| *hash);
+        let entries = Vec::from_iter(keys.iter().map(|(hash, key)| Entry {
+            hash: *hash,
+            table: if key.len() % 2 == 0 { TableKind::Values } else { TableKind::Timers },
+            flag: LIVE,
+            timers: [key.starts_with('a').then_some(7), None],
+            key: key.as_bytes(),
+            value: &key.as_bytes()[..key.len().min(2)],
+        }));
+        let (mut rig, mut writer) = (Rig::new(), SstWriter::default());
+        entries.iter().for_each(|entry| writer.put(entry, LENGTHS));
+        let (run, file) = (rig.tree.new_run(), writer.finish(true, LENGTHS).unwrap());
+        let added = rig.tree.add(run, "file".into(), file);
+        rig.keep(added);
+        for hashes in [&[0, 1, 2, 3][..], &[2]] {
+            let answer = rig.answer(rig.tree.read_keys(hashes, u64::MAX));
+            let found = answer.entries().unwrap().into_iter().map(|it| it.decode().unwrap());
+            prop_assert!(found.eq(entries.iter().copied().filter(|it| hashes.contains(&it.hash))));
+        }
+    }
+}
+
+#[test]
+fn an_sst_file_is_obsolete_when_it_is_replaced_and_no_read_of_it_is_left() {
+    let (mut tree, mut writer) = (LsmTree::new([-1; 2]), SstWriter::default());
+    let (table, timers) = (TableKind::Values, [None; 2]);
+    writer.put(&Entry { hash: 1, table, flag: LIVE, timers, key: b"k", value: b"v" }, LENGTHS);
+    let run = tree.new_run();
+    let (file, _) = tree.add(run, "file".into(), writer.finish(true, LENGTHS).unwrap());
+    assert!(!file.is_obsolete());
+    let read = tree.read_keys(&[1], u64::MAX);
+    tree.clear();
+    assert!(!file.is_obsolete());
+    drop(read);
+    assert!(file.is_obsolete());
+}
+
+#[test]
+fn a_large_compaction_waits_for_the_next_manifest_when_it_has_replaced_a_quarter() {
+    let (mut rig, rules) = (one_run(), CompactionPolicy { fewest: 2, most: 4 });
+    rig.flush(&[(1, (LIVE, 1))].into());
+    rig.tree.on_listed();
+    let all = rig.tree.next_compaction([].into_iter(), rules, true).unwrap();
+    assert!(!rig.tree.defers(&all, rules));
+    rig.compaction(100);
+    assert!(rig.tree.defers(&all, rules));
+    assert!(!rig.tree.defers(&all, CompactionPolicy { most: 1, ..rules }), "too many sorted runs");
+    rig.tree.on_listed();
+    assert!(!rig.tree.defers(&all, rules));
 }

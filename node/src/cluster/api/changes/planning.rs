@@ -10,9 +10,7 @@ use gear_core::compat::{DROP_STATE, JobArguments, Reason, ReasonKind, Remedy};
 use gear_core::control::{AppSpec, AppStatus};
 use gear_core::dag::PartError;
 use gear_core::dag::scale::find;
-use gear_core::flow::state::lsm::{
-    LSM_VERSION, LSM_VERSION_SINCE, PAGES_VERSION, PAGES_VERSION_SINCE, is_sst_file,
-};
+use gear_core::flow::state::lsm::{LSM_FORMATS, is_sst_file};
 use gear_core::flow::state::{SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE};
 use object_store::{GetOptions, ObjectStore};
 
@@ -142,7 +140,7 @@ pub(super) async fn plan(
         facts.new.streams = describer.streams(digest, &next.arguments).await.as_deref().cloned();
     }
     facts.log = api.commit_log(&app.spec.state).await?;
-    if new.wire.highest < PAGES_VERSION_SINCE {
+    if LSM_FORMATS.iter().any(|(_, since)| new.wire.highest < *since) {
         let [grown, in_lsm] =
             in_newer_formats(api.backend(), &app.spec.state, &facts.log, new.wire.highest).await;
         facts.newer_format = &grown - &in_lsm;
@@ -204,7 +202,6 @@ async fn in_newer_formats(
         let found = found.iter().filter(|(_, it)| *it == Some(format) && protocol < since);
         found.map(|(uid, _)| uid.clone()).collect::<BTreeSet<_>>()
     };
-    let in_lsm = unreadable(LSM_VERSION, LSM_VERSION_SINCE);
-    let in_pages = unreadable(PAGES_VERSION, PAGES_VERSION_SINCE);
-    [unreadable(SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE), &in_lsm | &in_pages]
+    let in_lsm = LSM_FORMATS.into_iter().flat_map(|(format, since)| unreadable(format, since));
+    [unreadable(SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE), in_lsm.collect()]
 }
