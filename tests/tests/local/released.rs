@@ -25,6 +25,7 @@ mod pages;
 const JOB: &str = env!("CARGO_BIN_EXE_job_released");
 const LARGE: &str = env!("CARGO_BIN_EXE_job_released_large");
 const PAGES: &str = env!("CARGO_BIN_EXE_job_released_pages");
+const STAGED: &str = env!("CARGO_BIN_EXE_job_released_staged");
 const OPERATORS: &str = env!("CARGO_BIN_EXE_job_operators");
 
 /// A folder with the files of a fixture.
@@ -235,6 +236,25 @@ fn pages_followed_files_and_the_quarantine_of_the_fifth_release_continue() {
     assert_eq!(numbers("out/sums"), SUMS_OF_PAGES);
     assert_eq!(numbers("out/numbers"), Vec::from_iter((0..1_200).filter(|it| *it != 7)));
     assert!(matches!(&room.lines("refused")[..], [line] if line.contains("seven")));
+}
+
+#[test]
+fn staged_parquet_rows_of_the_fifth_release_are_delivered_despite_kills_inside_blocks() {
+    let (room, mut dice) = (room(STAGED, "1bc25d99/staged"), gear_tests::process::Dice::new());
+    for slow in [&["--slow"][..], &[], &[]] {
+        let job = room.start(&[slow, &["--parallelism=2", "--epoch-interval=20ms"]].concat());
+        std::thread::sleep(std::time::Duration::from_millis(dice.below(300)));
+        let _ = job.kill();
+    }
+    let _ = room.run(&["--parallelism=1"]).ok();
+    for folder in ["out/plain", "out/divided"] {
+        let reader = Room::new(STAGED);
+        let _ = reader.run(&["--check", &room.path(folder).to_string_lossy()]).ok();
+        let mut numbers: Vec<u64> =
+            reader.lines("numbers").iter().flat_map(|it| it.parse()).collect();
+        numbers.sort_unstable();
+        assert!(numbers.iter().copied().eq(0..20_000_u64), "{folder} has {}", numbers.len());
+    }
 }
 
 #[test]
