@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
 
 use gear_node::prelude::{EventTime, Record, iceberg, kit};
-use gear_tests::process::Dice;
+use gear_tests::process::{Dice, Room};
 use gear_tests::services::{Kind, Services};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -197,4 +197,29 @@ fn rows_are_in_the_partitions_that_spark_computes() {
     let counts =
         [read(filter).len(), spark.sql(&format!("SELECT n FROM t.sales WHERE {filter}")).len()];
     assert_eq!(counts, [read("true").len() / 5; 2]);
+}
+
+/// Spark skips pages by the page index, so a wrong one would lose rows in silence.
+#[test]
+fn spark_filters_a_parquet_file_of_many_pages() {
+    let items = Items::on(Kind::Tables, "pages", "");
+    let writer = Room::new(env!("CARGO_BIN_EXE_job_lake"));
+    let _ = writer.run(&["archive", "snappy", "lake", "--count=60000", "--parallelism=1"]).ok();
+    let mut spark = Spark::start(&items.services);
+    let folder = writer.path("lake");
+    spark.sql(&format!(
+        "CREATE TEMP VIEW clicks USING parquet OPTIONS (path '{}')",
+        folder.display()
+    ));
+    for (filter, count, sizes) in [
+        ("true", 60_000, 60_000),
+        ("id >= 41001 AND id < 41010", 9, 9),
+        ("page = '/41006'", 1, 2),
+        ("page IS NULL", 30_000, 30_000),
+        ("at = timestamp_seconds(1795161600 + 86400)", 20_000, 20_000),
+    ] {
+        let sums = "count(*) AS count, sum(size(sizes)) AS sizes";
+        let found = spark.sql(&format!("SELECT {sums} FROM clicks WHERE {filter}"));
+        assert_eq!(found, [json!({"count": count, "sizes": sizes})], "{filter}");
+    }
 }
