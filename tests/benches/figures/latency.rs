@@ -1,6 +1,6 @@
 //! How long a record takes from one thread to another.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use gear_core::api::Files;
 use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
@@ -17,7 +17,11 @@ use crate::jobs::{self, How};
 use crate::row::{Row, Target};
 
 pub(crate) const RATE: u64 = 50_000;
-pub(crate) const RECORDS: u64 = 3 * RATE;
+/// In the environment, so that all processes have the same.
+pub(crate) static RECORDS: LazyLock<u64> = LazyLock::new(|| {
+    let set = std::env::var("FIGURES_SECONDS").ok();
+    RATE * set.map_or(3, |text| text.parse().expect("FIGURES_SECONDS is a number"))
+});
 /// The first records are not measured: the threads have only just started.
 pub(crate) const WARM: u64 = RATE / 2;
 
@@ -78,7 +82,7 @@ impl Source for PacedReader {
     }
 
     fn advance(&mut self, cx: &mut SourceContext<'_>) -> Result<Advance, String> {
-        if self.sent == RECORDS {
+        if self.sent == *RECORDS {
             return Ok(Advance::End);
         }
         let now = nanos();

@@ -5,6 +5,7 @@
 //!
 //! `FIGURES_RECORDS` in the environment is how many records the rows of two processes have, for a
 //! quick try. `FIGURES_TRANSPORT=epoll` gives that transport to the rows that name none.
+//! `FIGURES_SECONDS` is how long the rows of latency run, by default 3.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark that cannot be set up ends")]
 

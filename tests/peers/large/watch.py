@@ -5,6 +5,7 @@ import subprocess
 import tempfile
 import threading
 import time
+from bisect import bisect
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -43,12 +44,13 @@ def files(folder: Path) -> Iterator[str]:
 
 
 def size(folder: Path) -> int:
-    """The bytes of all files below a folder."""
-    total = 0
+    """The bytes of all files below a folder. A file with several links counts once."""
+    sizes = {}
     for file in files(folder):
         with suppress(FileNotFoundError):
-            total += os.stat(file).st_size
-    return total
+            found = os.stat(file)
+            sizes[found.st_ino] = found.st_size
+    return sum(sizes.values())
 
 
 def drop_from_page_cache(folder: Path) -> None:
@@ -66,6 +68,8 @@ class Engine:
     def __init__(self, command: Command, folder: Path) -> None:
         self.log, self.state = folder / "log", folder / "state"
         self.counts = dict.fromkeys(["records", "results", *PAUSES], 0)
+        # When the process has printed each count of records.
+        self.progress = [(0.0, 0)]
         self.began = time.perf_counter()
         self.first_result: float | None = None
         with self.log.open("ab") as log:
@@ -94,8 +98,14 @@ class Engine:
                     log.write(line)
                     continue
                 self.counts[word] = max(self.counts[word], int(number))
+                if word == "records":
+                    self.progress.append((time.perf_counter(), int(number)))
                 if word == "results" and self.first_result is None:
                     self.first_result = time.perf_counter() - self.began
+
+    def records_before(self, seconds: float) -> int:
+        """How many records it had taken this long ago."""
+        return self.progress[bisect(self.progress, (time.perf_counter() - seconds, 0), lo=1) - 1][1]
 
     def keep_cold(self) -> None:
         """Keeps the state out of the page cache from now on, and probes the disk."""

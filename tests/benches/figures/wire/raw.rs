@@ -104,7 +104,7 @@ pub(crate) fn latency(quantile: f64) -> f64 {
     let mut stream = BufReader::new(stream);
     let mut found = Histogram::<u64>::new(3).unwrap();
     let mut record = [0; RECORD];
-    for number in 0..latency::RECORDS {
+    for number in 0..*latency::RECORDS {
         stream.read_exact(&mut record).unwrap();
         if number > latency::WARM {
             let intended = u64::from_le_bytes(record[..8].try_into().unwrap());
@@ -122,7 +122,7 @@ pub(crate) fn pace(to: &str) {
     stream.set_nodelay(true).unwrap();
     let mut record = [7; RECORD];
     let began = latency::nanos();
-    for number in 0..latency::RECORDS {
+    for number in 0..*latency::RECORDS {
         let intended = began + number * 1_000_000_000 / latency::RATE;
         while latency::nanos() < intended {
             std::thread::yield_now();
