@@ -23,7 +23,7 @@ struct Options {
 }
 
 fn row(number: u64) -> Row {
-    let text = (number % 3 > 0).then(|| format!("text {}", number % 7));
+    let text = (!number.is_multiple_of(3)).then(|| format!("text {}", number % 7));
     Row { number, text, digits: vec![7; number as usize % 3] }
 }
 
