@@ -6,11 +6,13 @@
 //! carries out, a dry run prints, and the simulated operator follows. A [`Refusal`] says what is
 //! wrong; the caller adds the command that helps.
 
+mod declared;
 mod plan;
 mod refusal;
 mod request;
 mod versions;
 
+pub use declared::{Declaration, Differences};
 pub use plan::{ChangePlan, Facts, Job, Replaces, Saved, Streams, plan};
 pub use refusal::Refusal;
 pub use request::ChangeRequest;

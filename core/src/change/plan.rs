@@ -173,7 +173,9 @@ pub fn plan(request: &ChangeRequest, next: &AppSpec, facts: &Facts) -> Result<Ch
         spec = spec.in_part(processors.clone(), *more);
     }
     let mut plan = ChangePlan {
-        is_same: replaces == Replaces::Whole && *next == inherited(&facts.spec),
+        is_same: replaces == Replaces::Whole
+            && *next == inherited(&facts.spec)
+            && !matches!(request, ChangeRequest::Declared(_)),
         drops_state: JobArguments::parse(&next.arguments).drops_state(),
         replaces,
         spec,

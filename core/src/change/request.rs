@@ -1,5 +1,6 @@
 //! What a user asks for, and which version follows from it.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -33,6 +34,8 @@ pub enum ChangeRequest {
     Autoscale(ExecutorRange),
     /// This earlier version, or else the last other one that has worked.
     Rollback(Option<AppId>),
+    /// This version, which follows from a [`Declaration`](super::Declaration).
+    Declared(Box<AppSpec>),
 }
 
 impl ChangeRequest {
@@ -78,6 +81,7 @@ impl ChangeRequest {
                 next.arguments = before.with_tasks(tasks).into_words();
                 next.executors = executors.unwrap_or(next.executors);
             }
+            Self::Declared(spec) => next.clone_from(spec),
             Self::Rollback(to) => {
                 let executors = next.executors;
                 next = Versions::of(app, all).earlier(*to)?.spec.clone();

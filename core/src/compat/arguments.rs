@@ -38,6 +38,10 @@ impl Argument {
         matches!(self.meaning, Meaning::Parallelism | Meaning::TasksOf(_))
     }
 
+    fn value(&self) -> String {
+        self.words.join("=").split_once('=').map_or("", |(_, value)| value).into()
+    }
+
     fn in_one_word(self) -> Self {
         Self { words: vec![self.words.join("=")], ..self }
     }
@@ -136,6 +140,32 @@ impl JobArguments {
             _ => false,
         });
         Self(kept.map(Argument::in_one_word).chain(new.0).collect())
+    }
+
+    /// These arguments, with the `--parallelism` of others unless they have their own.
+    pub(crate) fn or_parallelism_of(self, others: Self) -> Self {
+        let is_missing = self.parallelism().is_none();
+        let kept =
+            others.0.into_iter().filter(|it| is_missing && it.meaning == Meaning::Parallelism);
+        Self(kept.map(Argument::in_one_word).chain(self.0).collect())
+    }
+
+    /// The value of `--parallelism`, as it was written.
+    pub(crate) fn parallelism(&self) -> Option<String> {
+        self.0.iter().find(|it| it.meaning == Meaning::Parallelism).map(Argument::value)
+    }
+
+    /// The parallelism, unless a range decides it, and then `NAME=N` for single operators.
+    pub(crate) fn numbers_of_tasks(&self) -> Vec<String> {
+        let single = self.0.iter().filter(|it| matches!(it.meaning, Meaning::TasksOf(_)));
+        let all = self.parallelism().filter(|_| self.range().is_none());
+        all.into_iter().chain(single.map(Argument::value)).collect()
+    }
+
+    /// The words that say nothing about the numbers of tasks and executors.
+    pub(crate) fn without_size(mut self) -> Vec<String> {
+        self.0.retain(|it| !it.is_parallelism() && !matches!(it.meaning, Meaning::Range(_)));
+        self.into_words()
     }
 
     /// Gives these operators other numbers of tasks.

@@ -14,7 +14,7 @@ use utoipa_axum::routes;
 
 use super::apps::{activity, dates, jobs};
 use super::apps::{binaries, forgotten, logs, output, quarantine, savepoints, state, submit};
-use super::changes::{autoscaling, part, preview, rollback, versions};
+use super::changes::{apply, autoscaling, part, preview, rollback, versions};
 use super::http::errors::{Code, Problem};
 use super::http::{auth, serve, staleness, ui};
 use super::nodes::{checkpoints, checkup, cluster, events, health, metrics, voters};
@@ -104,6 +104,7 @@ fn admin() -> Endpoints {
     OpenApiRouter::new()
         .routes(routes!(submit::submit))
         .routes(routes!(submit::resume))
+        .routes(routes!(apply::apply))
         .routes(routes!(versions::update))
         .routes(routes!(part::leave))
         .routes(routes!(preview::update))

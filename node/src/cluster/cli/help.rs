@@ -12,7 +12,7 @@ Examples:
 const GROUPS: [(&str, &str); 6] = [
     ("Get started", "new start submit"),
     ("See what apps do", "apps app top why logs incidents"),
-    ("Change an app", "update scale rollback versions stop kill restart"),
+    ("Change an app", "apply update scale rollback versions stop kill restart"),
     ("State and bad records", "state savepoint quarantine delete"),
     ("Look after a cluster", "nodes doctor voters drain undrain forget"),
     ("Install", "setup cert token completions"),

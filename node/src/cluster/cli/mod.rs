@@ -3,6 +3,7 @@
 //! Exit codes: 0 success; 1 the request was refused or has failed; 2 the command line is wrong; 3
 //! no cluster is reachable; 4 not allowed; 5 not found.
 
+mod apply;
 mod apps;
 mod autoscaling;
 mod cert;
@@ -70,6 +71,12 @@ enum Command {
     Start(Box<StartOptions>),
     /// Run a job's binary on the cluster
     Submit(ClusterCommand<submit::Submit>),
+    /// Submit, update or scale an app, so that it is as these options declare
+    ///
+    /// The app is known by its name. If it is as declared already, the command does nothing, so it
+    /// can be repeated. It waits for the first epoch of a new version, and fails if that was rolled
+    /// back. --from and --continue count only while the cluster has no app of this name.
+    Apply(ClusterCommand<apply::Apply>),
     /// List the apps that have not ended, and those that have failed
     Apps(ClusterCommand<apps::Apps>),
     /// Show everything about an app
@@ -259,6 +266,7 @@ pub async fn run(cli: Cli, to: &mut dyn Write) -> Result<(), CliError> {
             "a node cannot be started here: it needs a process of its own".into(),
         )),
         Command::Submit(it) => it.run(submit::run, to).await,
+        Command::Apply(it) => it.run(apply::run, to).await,
         Command::Apps(it) => it.run(apps::list, to).await,
         Command::App(it) => it.run(apps::show, to).await,
         Command::Why(it) => it.run(apps::why, to).await,

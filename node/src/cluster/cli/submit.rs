@@ -25,7 +25,7 @@ const BAR: &str = "{spinner} uploading {wide_bar} {bytes}/{total_bytes} {bytes_p
 #[derive(Args, Debug)]
 pub(super) struct Submit {
     /// The job's binary
-    path: PathBuf,
+    pub(super) path: PathBuf,
     /// Name of the app [default: the job's]
     #[arg(long)]
     name: Option<String>,
@@ -47,7 +47,7 @@ pub(super) struct Submit {
     /// Continue from the state of an app that has ended, by its number or name, with this binary
     /// and these arguments
     #[arg(long = "continue", value_name = "ID", conflicts_with = "from")]
-    continues: Option<String>,
+    pub(super) continues: Option<String>,
     /// Label that a node must have to run the app; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     label: Vec<String>,
@@ -59,7 +59,7 @@ pub(super) struct Submit {
     priority: i32,
     /// Wait until the app has ended; the command fails if the app fails
     #[arg(long)]
-    wait: bool,
+    pub(super) wait: bool,
     /// The job's own arguments
     #[arg(last = true, value_name = "ARGS")]
     arguments: Vec<String>,
@@ -161,14 +161,26 @@ pub(super) async fn upload(
     uploaded.map(drop).map_err(|error| with_path(error, digest, path))
 }
 
-pub(super) async fn run(client: &Client, what: &Submit, mut out: Output<'_>) -> CliResult {
-    let digest = digest(&what.path)?;
-    let request = what.request(digest)?;
-    warn_of_paths(&what.arguments);
-    if what.executors.and_then(Executors::range).is_some() {
-        autoscaling::status(client).await?;
+impl Submit {
+    /// Uploads the binary. Returns its digest, and the request for the app.
+    pub(super) async fn upload(
+        &self,
+        client: &Client,
+        is_quiet: bool,
+    ) -> CliResult<(Digest, SubmitRequest)> {
+        let digest = digest(&self.path)?;
+        let request = self.request(digest)?;
+        warn_of_paths(&self.arguments);
+        if self.executors.and_then(Executors::range).is_some() {
+            autoscaling::status(client).await?;
+        }
+        upload(client, &self.path, digest, is_quiet).await?;
+        Ok((digest, request))
     }
-    upload(client, &what.path, digest, out.json).await?;
+}
+
+pub(super) async fn run(client: &Client, what: &Submit, mut out: Output<'_>) -> CliResult {
+    let (digest, request) = what.upload(client, out.json).await?;
     let path = match &what.continues {
         Some(app) => apps::path(app) + "/continue",
         None => "/api/v1/apps".to_owned(),
@@ -176,11 +188,9 @@ pub(super) async fn run(client: &Client, what: &Submit, mut out: Output<'_>) -> 
     let submitted = client.clone().keyed(key()).post::<Submitted>(&path, &request).await;
     let submitted = submitted.map_err(|error| with_path(error, digest, &what.path))?;
     out.show(&submitted, || {
-        let Submitted { app, name, output, note, .. } = &submitted;
+        let Submitted { app, name, note, .. } = &submitted;
         let head = Lines::from(format!("`{name}` is app {app}; `gear-node app {app}` shows it"));
-        let locations =
-            output.iter().map(|(sink, location)| format!("output of `{sink}`: {location}"));
-        head + &locations.collect::<Lines>() + &Lines::message(note)
+        head + &locations(&submitted) + &Lines::message(note)
     })?;
     if what.wait {
         return apps::show_end(&ended(client, submitted.app).await?, &mut out);
@@ -188,9 +198,14 @@ pub(super) async fn run(client: &Client, what: &Submit, mut out: Output<'_>) -> 
     Ok(())
 }
 
+/// Where the sinks of an app write.
+pub(super) fn locations(app: &Submitted) -> Lines {
+    app.output.iter().map(|(sink, location)| format!("output of `{sink}`: {location}")).collect()
+}
+
 /// Waits until an app has ended. Tells the user once if it lacks processes for long, because the
 /// masters may wait for a machine or a disk without end.
-async fn ended(client: &Client, app: u64) -> CliResult<AppSummary> {
+pub(super) async fn ended(client: &Client, app: u64) -> CliResult<AppSummary> {
     let patience = RefCell::new(Patience::default());
     let has_ended = |detail: &AppDetail| {
         if let Some(notice) = patience.borrow_mut().notice(Instant::now(), &detail.summary) {

@@ -186,7 +186,7 @@ pub(super) async fn rollback(client: &Client, what: &Rollback, out: Output<'_>) 
 }
 
 /// The error with what else the user has to know. The exit code stays.
-fn with_hint(error: CliError, hint: &str) -> CliError {
+pub(super) fn with_hint(error: CliError, hint: &str) -> CliError {
     match error {
         CliError::Client(ClientError::Unreachable { at, reason }) => {
             ClientError::Unreachable { at, reason: format!("{reason}; {hint}") }.into()
@@ -236,22 +236,25 @@ async fn change(
 /// # Errors
 /// If it is not possible.
 fn show_preview(preview: &ChangePreview, mut out: Output<'_>) -> CliResult {
-    let ChangePreview { graph, state, problems, notes, .. } = preview;
-    out.show(preview, || {
-        let mut text = Lines::from(verdict(preview));
-        graph.iter().for_each(|line| text.push(line));
-        for saved in state.iter().filter(|saved| saved.kept) {
-            let SavedState { processor, partitions, .. } = saved;
-            let what = match partitions {
-                0 => format!("{} of state", bytes(saved.bytes)),
-                _ => format!("the positions of {} partitions", count(*partitions)),
-            };
-            text.push(format_args!("`{processor}` continues with {what}"));
-        }
-        notes.iter().for_each(|note| text.push(format_args!("note: {note}")));
-        text
-    })?;
+    out.show(preview, || Lines::from(verdict(preview)) + &consequences(preview))?;
+    let problems = &preview.problems;
     if problems.is_empty() { Ok(()) } else { Err(CliError::Failed(problems.join("\n"))) }
+}
+
+/// What a change would do to the graph and to the state.
+pub(super) fn consequences(preview: &ChangePreview) -> Lines {
+    let mut text = Lines::default();
+    preview.graph.iter().for_each(|line| text.push(line));
+    for saved in preview.state.iter().filter(|saved| saved.kept) {
+        let SavedState { processor, partitions, .. } = saved;
+        let what = match partitions {
+            0 => format!("{} of state", bytes(saved.bytes)),
+            _ => format!("the positions of {} partitions", count(*partitions)),
+        };
+        text.push(format_args!("`{processor}` continues with {what}"));
+    }
+    preview.notes.iter().for_each(|note| text.push(format_args!("note: {note}")));
+    text
 }
 
 /// The first line of a preview. The reasons for a refusal follow as the command's error.
@@ -285,6 +288,20 @@ async fn show_start(
             Lines::from(accepted) + &note
         });
     }
+    let (version, started) = first_epoch(client, new, may_refuse_more).await?;
+    out.show(&version, || Lines::from(started) + &note)
+}
+
+/// Waits for the first epoch of a version. Returns it, and says how it has started.
+///
+/// # Errors
+/// If it has ended before.
+pub(super) async fn first_epoch(
+    client: &Client,
+    new: &Submitted,
+    may_refuse_more: bool,
+) -> CliResult<(VersionInfo, String)> {
+    let Submitted { app, name, .. } = new;
     let has_started = |it: &VersionInfo| it.app == *app && (it.worked || it.state.has_ended());
     let versions = path(&app.to_string()) + "/versions";
     let (began, is_told) = (Instant::now(), Cell::new(false));
@@ -312,7 +329,7 @@ async fn show_start(
             let before = inherited_epoch(client, *app, &all).await;
             refused = found.map(|found| self::refused(*app, before, &found)).unwrap_or_default();
         }
-        return out.show(version, || Lines::from(success(name, version) + &refused) + &note);
+        return Ok((version.clone(), success(name, version) + &refused));
     }
     Err(CliError::Failed(failure(name, version, &all)))
 }
@@ -363,6 +380,7 @@ fn delay(name: &str, new: u64, all: &[VersionInfo]) -> String {
         text.push_str(&format!(": {}", version.reason));
     }
     text + &match other_version(new, all) {
+        None if all.len() == 1 => String::new(),
         None => format!("; `gear-node rollback {new}` returns to the version before"),
         Some(old) if matches!(old.state, AppState::Stopping | AppState::Killing) => {
             format!("; app {} has to end first", old.app)
@@ -384,6 +402,7 @@ fn failure(name: &str, version: &VersionInfo, all: &[VersionInfo]) -> String {
     // If the new version has failed before it began, the old one runs on.
     text + &match other_version(app, all) {
         Some(now) => format!("; `{name}` continues as app {}", now.app),
+        None if all.len() == 1 => String::new(),
         None => format!(
             "; `{name}` does not run now: `gear-node restart {app}` tries this version again, and \
              `gear-node rollback {app}` returns to the one before"

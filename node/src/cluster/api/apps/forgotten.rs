@@ -15,6 +15,7 @@ use object_store::{ObjectMeta, ObjectStore as _};
 
 use super::TAG;
 use super::savepoints;
+use super::submit::{StateFolder, ended};
 use crate::cluster::api::Api;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::types::Done;
@@ -23,6 +24,8 @@ use crate::cluster::security::{hex, random};
 
 /// How the folder of an app begins whose number follows.
 const NUMBERED: &str = "app-";
+/// How the folder of a declared app begins. Its name, a dot and a number follow.
+const NAMED: &str = "job-";
 /// If an app that the masters do not know has written within this time, another cluster may run it:
 /// apps write more often, unless their epochs are very long.
 const SILENCE_MIN: Duration = Duration::from_secs(600);
@@ -149,16 +152,40 @@ pub(crate) async fn check_state(api: &Api, app: &AppStatus) -> Result<(), Proble
     Err(Problem::new(Code::Refused, what))
 }
 
-/// Gives a new app a folder that no other app has used, if the one with its number may have
-/// been. The app would continue from the state in it. Returns what the user should know then.
-pub(super) async fn avoid_old_state(api: &Api, spec: &mut AppSpec) -> Result<String, Problem> {
+/// The numbers that follow this text in the names of the apps' folders.
+async fn numbers_after(api: &Api, begin: &str) -> Result<Vec<u64>, Problem> {
     let listed = api.backend().checkpoints().apps().list_with_delimiter(None).await;
     let listed = listed.map_err(|error| {
         let what = format!("the apps in the checkpoint store cannot be listed: {error}");
         Problem::new(Code::Internal, what)
     })?;
     let folders = listed.common_prefixes.iter().map(ToString::to_string);
-    let numbers = folders.filter_map(|it| it.strip_prefix(NUMBERED)?.parse::<u64>().ok());
+    Ok(folders.filter_map(|it| it.strip_prefix(begin)?.parse().ok()).collect())
+}
+
+/// The state of a declared app that the masters do not know. Its folder has its name, so it does
+/// not start over in silence when they have forgotten it, or have lost their data.
+pub(crate) async fn declared_state(
+    api: &Api,
+    name: &str,
+    has_savepoint: bool,
+) -> Result<StateFolder, Problem> {
+    let begin = format!("{NAMED}{name}.");
+    let last = numbers_after(api, &begin).await?.into_iter().max().unwrap_or_default();
+    let next = StateFolder::Named(format!("{begin}{}", last.saturating_add(1)));
+    match ended(api, &format!("{begin}{last}")).await {
+        Ok(before) => Ok(StateFolder::Of(Box::new(before))),
+        Err(it) if it.code == Code::NotFound || it.code == Code::Refused && has_savepoint => {
+            Ok(next)
+        }
+        Err(problem) => Err(problem),
+    }
+}
+
+/// Gives a new app a folder that no other app has used, if the one with its number may have
+/// been. The app would continue from the state in it. Returns what the user should know then.
+pub(super) async fn avoid_old_state(api: &Api, spec: &mut AppSpec) -> Result<String, Problem> {
+    let numbers = numbers_after(api, NUMBERED).await?.into_iter();
     let Some(last) = numbers.max() else { return Ok(String::new()) };
     // The masters are asked after the store, so they know each of their apps that has a folder.
     let (apps, _) = api.apps().await?;

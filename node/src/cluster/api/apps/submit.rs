@@ -1,5 +1,7 @@
 //! The endpoint that submits a job as an app.
 
+use std::sync::Arc;
+
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -39,7 +41,21 @@ pub(crate) async fn submit(
     Idempotency(id): Idempotency,
     Body(request): Body<SubmitRequest>,
 ) -> Result<(StatusCode, Json<Submitted>), Problem> {
-    start(&api, id, request, None).await
+    start(&api, id, request, StateFolder::ByNumber).await.map(created)
+}
+
+fn created(app: Submitted) -> (StatusCode, Json<Submitted>) {
+    (StatusCode::CREATED, Json(app))
+}
+
+/// Where an app that is submitted keeps its state.
+pub(crate) enum StateFolder {
+    /// In a new folder that has the app's number.
+    ByNumber,
+    /// In this new folder.
+    Named(String),
+    /// In that of an app that has ended, from which it continues.
+    Of(Box<AppSpec>),
 }
 
 /// Submits a job that continues from the state of an app that has ended, with another binary or
@@ -62,13 +78,13 @@ pub(crate) async fn resume(
     if before.is_err() && api.find_submitted(id).await.is_some() {
         // This request is repeated, and the app that it has started may have the name by now. The
         // masters answer it as before.
-        return start(&api, id, request, None).await;
+        return start(&api, id, request, StateFolder::ByNumber).await.map(created);
     }
-    start(&api, id, request, Some(before?)).await
+    start(&api, id, request, StateFolder::Of(Box::new(before?))).await.map(created)
 }
 
 /// The spec of an app that has ended, as far as it is known: at least its state folder.
-async fn ended(api: &Api, name: &str) -> Result<AppSpec, Problem> {
+pub(crate) async fn ended(api: &Api, name: &str) -> Result<AppSpec, Problem> {
     let missing = match api.app(name).await {
         Ok(app) if app.outcome.is_some() => {
             check_state(api, &app).await?;
@@ -96,21 +112,35 @@ async fn ended(api: &Api, name: &str) -> Result<AppSpec, Problem> {
         let state = spec.state;
         let what = format!(
             "`{state}` belongs to an app of an earlier cluster: run `gear-node savepoint {state} \
-             NAME`, and start the job with `gear-node submit --from NAME`"
+             NAME`, and start the job with `gear-node submit --from NAME`, or with `apply`"
         );
         return Err(Problem::new(Code::Refused, what));
     }
     Ok(spec)
 }
 
-/// Submits a job. The app continues from the state of the one with the spec `before`, if there
-/// is one.
-async fn start(
+/// The app that a request asks for, and its job.
+pub(crate) async fn describe(
+    api: &Api,
+    request: &SubmitRequest,
+) -> Result<(AppSpec, Arc<Description>), Problem> {
+    let digest: Digest = request.binary.parse()?;
+    check(request)?;
+    check_range(api, digest, &request.arguments).await?;
+    let description = api.describer().describe(digest, &request.arguments).await?;
+    if !description.problems.is_empty() {
+        return Err(Problem::new(Code::BadJob, description.problems.join("\n")));
+    }
+    Ok((spec(request, digest, &description, &api.cluster().await?)?, description))
+}
+
+/// Submits a job.
+pub(crate) async fn start(
     api: &Api,
     id: Option<RequestId>,
     mut request: SubmitRequest,
-    before: Option<AppSpec>,
-) -> Result<(StatusCode, Json<Submitted>), Problem> {
+    state: StateFolder,
+) -> Result<Submitted, Problem> {
     let digest: Digest = request.binary.parse()?;
     check(&request)?;
     let mut note = String::new();
@@ -119,21 +149,16 @@ async fn start(
         note = note_on(api, &from).await?;
         request.from = Some(from);
     }
-    check_range(api, digest, &request.arguments).await?;
-    let description = api.describer().describe(digest, &request.arguments).await?;
-    if !description.problems.is_empty() {
-        return Err(Problem::new(Code::BadJob, description.problems.join("\n")));
-    }
-    let cluster = api.cluster().await?;
-    let mut spec = spec(&request, digest, &description, &cluster)?;
+    let (mut spec, description) = describe(api, &request).await?;
     let name = spec.name.clone();
-    if let Some(before) = before {
-        spec.state = before.state;
+    let is_new = !matches!(state, StateFolder::Of(_)) && spec.from.is_none();
+    match state {
+        StateFolder::ByNumber => {}
+        StateFolder::Named(folder) => spec.state = folder,
         // The app that has ended may not have committed an epoch.
-        spec.from = before.from;
+        StateFolder::Of(before) => (spec.state, spec.from) = (before.state, before.from),
     }
-    let is_new = spec.state.is_empty() && spec.from.is_none();
-    let obstacle = if is_new && runs_here(&spec, &cluster, api.backend().here().node) {
+    let obstacle = if is_new && runs_here(&spec, &api.cluster().await?, api.backend().here().node) {
         api.describer().output_obstacle(digest, &request.arguments).await
     } else {
         None
@@ -151,8 +176,7 @@ async fn start(
         api.ask_once(id, request).await?
     };
     let Reply::Submitted { app } = reply else { return Err(Problem::of_reply(&reply)) };
-    let answer = Submitted { note, ..submitted(app.0, &name, &description) };
-    Ok((StatusCode::CREATED, Json(answer)))
+    Ok(Submitted { note, ..submitted(app.0, &name, &description) })
 }
 
 /// Does what has to be done before the masters accept an app: checks the checkpoint store and
@@ -266,8 +290,6 @@ fn spec(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use gear_core::checkpoint::{EpochRecord, Record};
     use gear_core::control::Address;
     use gear_core::id::{AppId, Epoch, Incarnation, MasterTerm, NodeId};

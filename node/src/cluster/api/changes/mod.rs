@@ -1,5 +1,6 @@
 //! Endpoints that change an app while it runs: updates, rollbacks, and another parallelism.
 
+pub(super) mod apply;
 pub(super) mod autoscaling;
 pub(super) mod part;
 mod pause;

@@ -99,7 +99,9 @@ pub(super) async fn change(
         return repeated(api, id, app, Problem::new(Code::Refused, all.join("\n"))).await;
     }
     let folders = match request {
-        ChangeRequest::Update { .. } => new_folders(&description, old.as_deref()),
+        ChangeRequest::Update { .. } | ChangeRequest::Declared(_) => {
+            new_folders(&description, old.as_deref())
+        }
         // These write where a version of the app has written before.
         _ => Vec::new(),
     };

@@ -22,7 +22,7 @@ use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Forwarded, Params};
 use crate::cluster::api::http::peers::problem;
 use crate::cluster::api::types::{
-    AppState, Done, Incident, IncidentKind, Incidents, IncidentsQuery, node_text,
+    AppState, Done, Incident, IncidentKind, Incidents, IncidentsQuery, Submitted, node_text,
 };
 use crate::cluster::api::{Api, HOP_HEADER, ProcessExit};
 use crate::cluster::client::with_parameter;
@@ -36,7 +36,7 @@ const NODE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time limit for the masters. People need the incidents most while those do not answer.
 const MASTERS_TIME_MAX: Duration = Duration::from_secs(2);
 /// The beginnings of the paths whose changes are incidents. Uploads of binaries are not.
-const NOTED: [&str; 3] = ["/api/v1/apps", "/api/v1/nodes", "/api/v1/voters"];
+const NOTED: [&str; 4] = ["/api/v1/apps", "/api/v1/apply", "/api/v1/nodes", "/api/v1/voters"];
 /// The end of the paths that only say what a change would do.
 const PREVIEW: &str = "/preview";
 /// The end of the path after which an app may keep its number.
@@ -94,8 +94,17 @@ pub(crate) fn advised(deed: String, advice: &str) -> Response {
     (Extension(Deed(deed)), Json(Done { done })).into_response()
 }
 
+/// What a request has done whose path names no app, and whose answer may only be a dry run.
+#[derive(Clone)]
+pub(crate) struct Replaced {
+    /// The app that had the name before.
+    pub(crate) before: Option<u64>,
+    /// The app that has it now.
+    pub(crate) now: Submitted,
+}
+
 /// The fields of answers that say what was done.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 struct Answered {
     done: Option<String>,
     app: Option<u64>,
@@ -169,7 +178,14 @@ pub(crate) async fn note(State(api): State<Api>, request: Request, next: Next) -
         Ok(bytes) => bytes,
         Err(error) => return Problem::new(Code::Internal, error.to_string()).into_response(),
     };
-    let answered: Option<Answered> = serde_json::from_slice(&bytes).ok();
+    let (answered, of, scales) = match parts.extensions.get::<Replaced>().cloned() {
+        Some(Replaced { before, now: Submitted { app, name, .. } }) => (
+            Some(Answered { app: Some(app), name: Some(name), ..Answered::default() }),
+            before,
+            true,
+        ),
+        None => (serde_json::from_slice(&bytes).ok(), of, scales),
+    };
     let deed = parts.extensions.get::<Deed>().map(|it| it.0.clone());
     if let Some(answered) = answered
         && let Some(text) = deed.or_else(|| answered.text(of, scales))

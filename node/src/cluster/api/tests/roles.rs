@@ -43,6 +43,7 @@ const ENDPOINTS: &[(&str, &str, Option<Role>)] = &[
     ("PUT", "/api/v1/voters", Some(Role::Admin)),
     ("GET", "/api/v1/apps", Some(Role::Viewer)),
     ("POST", "/api/v1/apps", Some(Role::Admin)),
+    ("POST", "/api/v1/apply", Some(Role::Admin)),
     ("POST", "/api/v1/apps/{app}/continue", Some(Role::Admin)),
     ("GET", "/api/v1/apps/{app}", Some(Role::Viewer)),
     ("DELETE", "/api/v1/apps/{app}", Some(Role::Operator)),

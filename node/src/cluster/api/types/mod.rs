@@ -8,6 +8,7 @@ mod apps;
 mod autoscaling;
 mod checkup;
 mod cluster;
+mod declared;
 mod incidents;
 mod input;
 mod jobs;
@@ -26,7 +27,8 @@ pub use cluster::{
     ClusterInfo, Done, NodeEntry, Ready, ResourcesInfo, ShunnedNode, Version, Voter, Voters,
     Whoami, WorkerInfo,
 };
-pub(crate) use cluster::{is_forgotten, voters as cluster_voters};
+pub(crate) use cluster::{has_left, is_forgotten, voters as cluster_voters};
+pub(crate) use declared::{Applied, ApplyAction, ApplyRequest};
 pub use incidents::{Incident, IncidentKind, Incidents, IncidentsQuery};
 pub use input::{
     ChangePreview, Event, HistoryQuery, LogsQuery, MetricFamily, MetricSample, MetricsQuery,

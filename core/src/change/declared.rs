@@ -1,0 +1,156 @@
+//! An app as its user declares it, with `gear-node apply`.
+//!
+//! A declaration has the options of a submission. What it leaves out gets its default, so an
+//! earlier `scale` or `update` is undone. The exceptions are defaults that follow from the machines
+//! or from the load: they stay, or the same declaration could change the app each time.
+
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+
+use super::request::inherited;
+use crate::compat::JobArguments;
+use crate::control::AppSpec;
+
+/// What a user declares.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Declaration {
+    /// The app that would be submitted, with the arguments of [`Self::arguments`].
+    pub spec: AppSpec,
+    /// True if the user has given the number of executors.
+    pub sets_executors: bool,
+    /// True if the user has given the memory of an executor.
+    pub sets_memory: bool,
+}
+
+/// In what a declared version differs from the present one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Differences {
+    /// Each difference in words; empty if the app is as declared.
+    pub lines: Vec<String>,
+    /// True if more differs than the numbers of tasks and executors.
+    pub is_update: bool,
+}
+
+impl Declaration {
+    /// The declared arguments, with the parallelism of the present version unless they set it.
+    #[must_use]
+    pub fn arguments(declared: &[String], present: &AppSpec) -> Vec<String> {
+        let present = JobArguments::parse(present.job_arguments());
+        JobArguments::parse(declared).or_parallelism_of(present).into_words()
+    }
+
+    /// The version that is to run in place of the present one.
+    #[must_use]
+    pub fn version(&self, present: &AppSpec) -> AppSpec {
+        let (present, mut next) = (inherited(present), self.spec.clone());
+        let parallelism = |of: &AppSpec| JobArguments::parse(&of.arguments).parallelism();
+        if let Some(range) = next.range() {
+            next = next.resized(present.executors, Some(range));
+        } else if !self.sets_executors && parallelism(&next) == parallelism(&present) {
+            next.executors = present.executors;
+        }
+        if !self.sets_memory && next.executor.slots == present.executor.slots {
+            next.executor = present.executor;
+        }
+        let AppSpec { name, app_master, state, from, .. } = present;
+        AppSpec { name, app_master, state, from, ..next }
+    }
+}
+
+impl Differences {
+    /// Compares the present version with the next one. Consents such as `--drop-state` do not
+    /// count, because they only allow a change.
+    #[must_use]
+    pub fn between(present: &AppSpec, next: &AppSpec) -> Self {
+        let (present, next) = (inherited(present), inherited(next));
+        let mut found = Self::default();
+        if present.binary != next.binary {
+            found.lines.push("another program".into());
+        }
+        let mut compare = |what: &str, of: fn(&AppSpec) -> String| {
+            let (old, new) = (of(&present), of(&next));
+            let shown = |text: String| if text.is_empty() { "none".into() } else { text };
+            if old != new {
+                found.lines.push(format!("{what}: {} -> {}", shown(old), shown(new)));
+            }
+            found.lines.len()
+        };
+        compare("arguments", |it| words(JobArguments::parse(&it.arguments).without_size()));
+        compare("slots", |it| it.executor.slots.to_string());
+        compare("bytes of memory", |it| it.executor.memory.to_string());
+        compare("labels", |it| {
+            words(it.labels.iter().map(|(key, value)| format!("{key}={value}")).collect())
+        });
+        compare("strategy", |it| it.strategy.clone());
+        let updates = compare("priority", |it| it.priority.to_string());
+        compare("tasks", |it| words(JobArguments::parse(&it.arguments).numbers_of_tasks()));
+        compare("executors", |it| {
+            it.range().map_or_else(|| it.executors.to_string(), |range| range.to_string())
+        });
+        Self { is_update: updates > 0, ..found }
+    }
+}
+
+/// Words as a shell takes them, so that two lists have the same text only if they are the same.
+fn words(all: Vec<String>) -> String {
+    let quoted = all.iter().map(|word| crate::request::ShellWord(word).to_string());
+    quoted.collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::Resources;
+
+    fn spec(arguments: &str, executors: u32, memory: u64) -> AppSpec {
+        let arguments = arguments.split(' ').map(String::from).collect();
+        let executor = Resources { slots: 1, memory };
+        AppSpec { arguments, executors, executor, ..AppSpec::default() }
+    }
+
+    /// What changes if a node with other defaults gets this declaration.
+    fn changes(present: &AppSpec, arguments: &str, executors: Option<u32>) -> (String, bool) {
+        let mut spec = spec(arguments, executors.unwrap_or(7), 999);
+        spec.arguments = Declaration::arguments(&spec.arguments, present);
+        let declared =
+            Declaration { spec, sets_executors: executors.is_some(), sets_memory: false };
+        let next = declared.version(present);
+        assert_eq!(Differences::between(&next, &declared.version(&next)), Differences::default());
+        let Differences { lines, is_update } = Differences::between(present, &next);
+        (lines.join("; "), is_update)
+    }
+
+    #[test]
+    fn defaults_of_other_machines_and_consents_change_nothing() {
+        let present = spec("--parallelism=4 --fast --drop-state", 2, 100);
+        for same in ["--fast", "--fast --parallelism 4", "--fall-back --fast"] {
+            assert_eq!(changes(&present, same, None), (String::new(), false), "{same}");
+        }
+    }
+
+    #[test]
+    fn what_is_declared_replaces_what_commands_have_set() {
+        let present = spec("--parallelism=4 --parallelism-of=count=8 --fast", 2, 100);
+        let scaled = |lines: &str| (String::from(lines), false);
+        assert_eq!(changes(&present, "--fast", None), scaled("tasks: 4 count=8 -> 4"));
+        let same = "--fast --parallelism-of count=8";
+        assert_eq!(changes(&present, same, Some(3)), scaled("executors: 2 -> 3"));
+        let more = changes(&present, "--fast --parallelism 7", None);
+        assert_eq!(more, scaled("tasks: 4 count=8 -> 7; executors: 2 -> 7"));
+        let other = changes(&present, "--parallelism-of=count=8 --slow", None);
+        assert_eq!(other, ("arguments: --fast -> --slow".into(), true));
+    }
+
+    #[test]
+    fn an_app_with_a_range_keeps_the_size_that_it_has_chosen() {
+        let present = spec("--parallelism=5 --autoscale-executors=2..8 --fast", 5, 100);
+        let (same, _) =
+            changes(&present, "--autoscale-executors=2..8 --parallelism 2 --fast", None);
+        assert_eq!(same, "");
+        let (fixed, _) = changes(&present, "--fast", Some(5));
+        assert_eq!(fixed, "tasks: none -> 5; executors: 2..8 -> 5");
+    }
+}

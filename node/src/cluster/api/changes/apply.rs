@@ -1,0 +1,131 @@
+//! The endpoint that makes an app what its user declares: it submits the app, replaces it by
+//! another version, or does nothing.
+//!
+//! The masters accept one app of a name, and one successor of an app. So of two requests at once,
+//! one is refused. It then finds what the other one has done, and decides again.
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use gear_core::change::{ChangeRequest, Declaration, Differences, Versions};
+use gear_core::control::{AppOutcome, AppSpec, AppStatus, Wish};
+
+use super::preview::preview_of;
+use super::scaling::as_scaled;
+use super::versions::{change, submitted};
+use crate::cluster::api::apps::TAG;
+use crate::cluster::api::apps::forgotten::declared_state;
+use crate::cluster::api::apps::submit::{self, StateFolder};
+use crate::cluster::api::http::errors::{Code, Problem};
+use crate::cluster::api::http::extract::{Forwarded, Json as Body};
+use crate::cluster::api::nodes::incidents::Replaced;
+use crate::cluster::api::types::{Applied, ApplyAction, ApplyRequest, SubmitRequest};
+use crate::cluster::api::{Api, precedence};
+
+/// Makes an app what the request declares, by its name. It is harmless to repeat the request. What
+/// is left out gets its default, but the parallelism, the executors and their memory stay.
+#[utoipa::path(post, path = "/apply", tag = TAG, request_body = ApplyRequest,
+    responses((status = 200, body = Applied), (status = "default", body = Problem)))]
+pub(crate) async fn apply(
+    State(api): State<Api>,
+    Body(request): Body<ApplyRequest>,
+) -> Result<(Option<Extension<Replaced>>, Json<Applied>), Problem> {
+    let (spec, job) = submit::describe(&api, &request.app).await?;
+    let (present, is_busy) = find(&api, &spec.name).await?;
+    let number = present.as_ref().map(|it| it.app);
+    let unchanged = |action| {
+        let app = submitted(number.unwrap_or_default().0, &spec.name, &job);
+        Applied { action, differences: Vec::new(), app, preview: None }
+    };
+    let applied = match present {
+        Some(app) => replace(&api, &request, app, is_busy, unchanged(ApplyAction::Nothing)).await,
+        None => start(&api, &request, unchanged(ApplyAction::Submit)).await,
+    };
+    let applied = match applied {
+        Err(problem) if problem.code == Code::Refused => {
+            let (now, is_busy) = find(&api, &spec.name).await?;
+            let was_overtaken = is_busy || now.map(|it| it.app) != number;
+            if was_overtaken { unchanged(ApplyAction::Wait) } else { return Err(problem) }
+        }
+        applied => applied?,
+    };
+    let is_idle = matches!(applied.action, ApplyAction::Nothing | ApplyAction::Wait);
+    let replaced = Replaced { before: number.map(|it| it.0), now: applied.app.clone() };
+    Ok(((!is_idle && !request.dry_run).then_some(Extension(replaced)), Json(applied)))
+}
+
+/// The app of this name, and whether it is being replaced or ended.
+async fn find(api: &Api, name: &str) -> Result<(Option<AppStatus>, bool), Problem> {
+    let (all, is_stale) = api.apps().await?;
+    if is_stale {
+        let what = "the masters have no leader, so the present version of the app is not known";
+        return Err(Problem::new(Code::NoLeader, what));
+    }
+    let app = all.iter().filter(|it| it.name == name).max_by_key(|it| precedence(it));
+    let is_busy = app.is_some_and(|app| {
+        let mut live = Versions::of(app, &all).all;
+        live.retain(|it| it.status.outcome.is_none());
+        live.len() > 1 || live.iter().any(|it| it.status.wish != Wish::Run)
+    });
+    Ok((app.cloned(), is_busy))
+}
+
+/// Submits an app that the masters do not know.
+async fn start(api: &Api, request: &ApplyRequest, applied: Applied) -> Result<Applied, Problem> {
+    let ApplyRequest { app, continues, dry_run } = request;
+    let state = match continues {
+        Some(before) => StateFolder::Of(Box::new(submit::ended(api, before).await?)),
+        None => declared_state(api, &applied.app.name, app.from.is_some()).await?,
+    };
+    let (action, from) = match state {
+        StateFolder::Of(_) => (ApplyAction::Resume, None),
+        _ => (ApplyAction::Submit, app.from.clone()),
+    };
+    if *dry_run {
+        return Ok(Applied { action, ..applied });
+    }
+    let app = submit::start(api, None, SubmitRequest { from, ..app.clone() }, state).await?;
+    Ok(Applied { action, app, ..applied })
+}
+
+/// Replaces an app by the declared version, unless it runs that already.
+async fn replace(
+    api: &Api,
+    request: &ApplyRequest,
+    app: AppStatus,
+    is_busy: bool,
+    applied: Applied,
+) -> Result<Applied, Problem> {
+    let app = as_scaled(api, app).await?;
+    let next = declared_version(api, &request.app, &app.spec).await?;
+    let Differences { lines: differences, is_update, .. } = Differences::between(&app.spec, &next);
+    let action = match (&app.outcome, app.wish) {
+        (None, Wish::Run) | (Some(AppOutcome::Finished), _) if differences.is_empty() => {
+            return Ok(applied);
+        }
+        _ if is_busy => return Ok(Applied { action: ApplyAction::Wait, ..applied }),
+        (Some(_), _) => ApplyAction::Resume,
+        (None, _) if is_update => ApplyAction::Update,
+        (None, _) => ApplyAction::Scale,
+    };
+    let declared = ChangeRequest::Declared(Box::new(next));
+    if request.dry_run {
+        let preview = Some(preview_of(api, app, &declared).await?.0);
+        return Ok(Applied { action, differences, preview, ..applied });
+    }
+    let app = change(api, None, app, &declared, Forwarded(false)).await?.0;
+    Ok(Applied { action, differences, app, preview: None })
+}
+
+async fn declared_version(
+    api: &Api,
+    request: &SubmitRequest,
+    present: &AppSpec,
+) -> Result<AppSpec, Problem> {
+    let arguments = Declaration::arguments(&request.arguments, present);
+    let mut declared = Declaration::default();
+    (declared.spec, _) =
+        submit::describe(api, &SubmitRequest { arguments, ..request.clone() }).await?;
+    declared.sets_executors = request.executors.is_some();
+    declared.sets_memory = request.memory_bytes.is_some();
+    Ok(declared.version(present))
+}
