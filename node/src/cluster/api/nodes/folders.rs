@@ -2,6 +2,7 @@
 //!
 //! A task of a sink can move to another node, and then has to find the files that it has staged.
 //! With a folder of its own on each host, an app runs until its first move, and then never commits.
+//! Output in a private folder of the node's service would vanish with its next restart.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -20,6 +21,7 @@ use utoipa::ToSchema;
 
 use super::checkpoints::{check_name, new_name};
 use super::checkup::listed;
+use super::mounts::hidden_by;
 use crate::cluster::api::apps::submit::may_run_on;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::Json as Body;
@@ -72,9 +74,6 @@ pub(crate) async fn probe_folders(
         let may_run = workers.get(&node.node).map(|worker| may_run_on(spec, worker));
         !node.suspected && may_run.unwrap_or(spec.labels.is_empty())
     });
-    if nodes.len() < 2 {
-        return Ok(());
-    }
     nodes.sort_by(|one, other| one.listen.cmp(&other.listen));
     let api = api.clone();
     // The task removes its files also if the request ends first.
@@ -90,11 +89,17 @@ pub(crate) async fn probe_folders(
 async fn probe(api: &Api, nodes: &[KnownNode], of: SinkFolder) -> Option<String> {
     let (name, SinkFolder { sink, folder }) = (&new_name(), of);
     for writer in nodes.iter().take(WRITERS_MAX) {
-        let Some(Seen { folder: place, error: None }) =
-            ask(api, writer, name, Step::Write, &folder).await
-        else {
-            continue;
-        };
+        let Some(seen) = ask(api, writer, name, Step::Write, &folder).await else { continue };
+        if let Some(setting) = seen.hidden_by {
+            return Some(format!(
+                "the sink `{sink}` cannot write to {folder}: on {}, systemd hides this folder from \
+                 the node ({setting}), so the output would not arrive there. Choose a folder such \
+                 as /mnt/results, and name it in `ReadWritePaths=` of the unit, or with \
+                 `gear-node setup --output`",
+                writer.listen
+            ));
+        }
+        let Seen { folder: place, error: None, .. } = seen else { continue };
         let others: Vec<KnownNode> =
             nodes.iter().filter(|it| it.node != writer.node).cloned().collect();
         let place = &place;
@@ -156,6 +161,9 @@ pub(crate) struct Seen {
     folder: String,
     /// Why the step has failed; null if it has succeeded.
     error: Option<String>,
+    /// The setting with which systemd hides the folder from the node; null if it does not.
+    #[serde(default)]
+    hidden_by: Option<String>,
 }
 
 /// Writes, finds or removes the empty file with which nodes test whether they share a folder.
@@ -188,7 +196,9 @@ fn perform_now(name: &str, request: &FolderProbe) -> Seen {
     let mut folder = FilePath::new(&request.folder);
     // Sources and sinks ignore hidden files.
     let file = |folder: &FilePath| folder.join(format!(".gear-probe-{name}"));
+    let hidden_by = hidden_by(folder).filter(|_| matches!(request.step, Step::Write));
     let done = match request.step {
+        Step::Write if hidden_by.is_some() => Err(ErrorKind::PermissionDenied.into()),
         Step::Write => {
             folder = folder.ancestors().find(|it| it.is_dir()).unwrap_or(FilePath::new("."));
             File::create_new(file(folder)).map(drop)
@@ -200,7 +210,8 @@ fn perform_now(name: &str, request: &FolderProbe) -> Seen {
         ErrorKind::NotFound => "no such file".to_owned(),
         _ => error.to_string(),
     };
-    Seen { folder: folder.display().to_string(), error: done.err().map(text) }
+    let (folder, hidden_by) = (folder.display().to_string(), hidden_by.map(str::to_owned));
+    Seen { folder, error: done.err().map(text), hidden_by }
 }
 
 #[cfg(test)]

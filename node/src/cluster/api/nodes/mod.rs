@@ -8,5 +8,6 @@ pub(super) mod folders;
 pub(super) mod health;
 pub(super) mod incidents;
 pub(super) mod metrics;
+mod mounts;
 pub(super) mod processes;
 pub(super) mod voters;
