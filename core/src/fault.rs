@@ -340,6 +340,8 @@ pub enum Rare {
     Pressure,
     /// From which size on a state is kept in an LSM tree, and how many of its keys fit into memory.
     Layers,
+    /// How long the nodes have to stay the same before the leader spreads executors again.
+    RebalanceDelay,
 }
 
 /// Says which bugs are active, and what the engine does where it has a choice. Production uses

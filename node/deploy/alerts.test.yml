@@ -24,6 +24,21 @@ tests:
         exp_alerts:
           - exp_labels: {app: "1", name: orders, severity: critical}
             exp_annotations: {summary: App orders makes no progress}
+  - name: a scale-down moves eight executors
+    interval: 15s
+    input_series:
+      - series: gear_app_restarts_total{app="1", name="orders"}
+        values: 0+1x8
+      - series: gear_app_moves_total{app="1", name="orders"}
+        values: 0+1x8
+      - series: gear_app_recoveries_total{app="1"}
+        values: 0+1x8
+      - series: gear_nodes{state="left"}
+        values: 2x8
+    alert_rule_test:
+      - {eval_time: 120s, alertname: GearAppRestarts}
+      - {eval_time: 120s, alertname: GearAppRollsBack}
+      - {eval_time: 120s, alertname: GearNodeLost}
   - name: one lost executor with 50 regions
     interval: 15s
     input_series:

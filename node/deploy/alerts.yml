@@ -28,13 +28,18 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "App {{ $labels.name }} does not run as it should"}
       # The masters count these, so they also count if no task has ever run, or the app master is the one that fails.
+      # Planned moves do not count, here and below.
       - alert: GearAppRestarts
-        expr: sum by (app, name) (increase(gear_app_restarts_total[10m])) > 5
+        expr: >-
+          sum by (app, name) (increase(gear_app_restarts_total[10m])) > 5 unless on (app)
+          sum by (app) (increase(gear_app_restarts_total[10m]) - increase(gear_app_moves_total[10m])) <= 5
         labels: {severity: warning}
         annotations: {summary: "Processes of app {{ $labels.name }} are replaced again and again"}
       # One lost executor can roll back many regions at once, so this counts occasions.
       - alert: GearAppRollsBack
-        expr: sum by (app) (changes(gear_app_recoveries_total[10m])) > 5
+        expr: >-
+          sum by (app) (changes(gear_app_recoveries_total[10m])) > 5 unless on (app)
+          sum by (app) (changes(gear_app_recoveries_total[10m])) - sum by (app) (increase(gear_app_moves_total[10m])) <= 5
         labels: {severity: warning}
         annotations: {summary: "Tasks of app {{ $labels.app }} are rolled back again and again"}
       - alert: GearEpochsLate

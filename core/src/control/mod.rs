@@ -23,7 +23,7 @@ pub use autoscaling::{
 };
 pub use earlier::{EarlierVersions, FoundEpoch};
 pub use health::{Complaint, HealthMessage, HealthStatus, Removal};
-pub use quorum::{Position, QuorumContent, QuorumMessage};
+pub use quorum::{Position, QuorumContent, QuorumMessage, VoteClaim};
 
 use crate::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId, TaskId,
@@ -488,6 +488,9 @@ pub enum Request {
     Health,
     /// Say how many nodes the apps want, and what those with a range of executors have decided.
     Autoscaling,
+    /// Let this master vote, in place of a lost one at its address. The masters refuse until a
+    /// majority has stored that it votes.
+    ClaimVote(VoteClaim),
 }
 
 impl Request {
@@ -496,6 +499,7 @@ impl Request {
     #[must_use]
     pub const fn since(&self) -> u16 {
         match self {
+            Self::ClaimVote(_) => quorum::CLAIMS_SINCE,
             Self::Autoscaling => AUTOSCALING_SINCE,
             Self::Health => 13,
             Self::CallOff { .. } => 9,

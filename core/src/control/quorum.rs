@@ -1,11 +1,13 @@
 //! The messages between masters.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use crate::id::{Incarnation, MasterTerm};
+use super::Address;
+use crate::id::{Incarnation, MasterTerm, NodeId};
 use crate::time::Time;
 
 /// A message between masters. It may be lost, or arrive twice, late and out of order.
@@ -107,4 +109,20 @@ pub enum QuorumContent {
         /// True if its operator has said that it replaces the master whose folder is lost.
         readmit: bool,
     },
+}
+
+/// The first version of the protocol that has a [`VoteClaim`].
+pub(super) const CLAIMS_SINCE: u16 = 15;
+
+/// A master that is to vote, because its operator has named its address among those of the voters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VoteClaim {
+    /// Its node.
+    pub node: NodeId,
+    /// Its data folder.
+    pub folder: Incarnation,
+    /// Where its node listens.
+    pub address: Address,
+    /// The addresses of all masters that are to vote.
+    pub voters: BTreeSet<Address>,
 }

@@ -231,7 +231,10 @@ impl<F: Faults> AppProcess<F> {
                 Answer::Done
             }
             Command::Status => Answer::Status(Box::new(self.status(now))),
-            Command::Request { .. } | Command::Readmit | Command::Voters { .. } => {
+            Command::Request { .. }
+            | Command::Readmit
+            | Command::Voters { .. }
+            | Command::ClaimVote { .. } => {
                 Answer::Refused { reason: "this is an app master: ask a node".into() }
             }
         };

@@ -1,7 +1,7 @@
 //! Commands to a process from the same machine, and their answers.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -70,6 +70,13 @@ pub enum Command {
     Tail {
         /// The sink's name.
         sink: String,
+    },
+    /// For a node: ask the leader to let its master vote.
+    ClaimVote {
+        /// Identifies the request.
+        id: RequestId,
+        /// The addresses of all masters that are to vote.
+        voters: BTreeSet<Address>,
     },
 }
 

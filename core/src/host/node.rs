@@ -1,6 +1,6 @@
 //! The process of a node: its worker, and its master if it has one.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -12,7 +12,9 @@ use super::names::name_nodes;
 use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::requests::{Ask, Requests};
 use super::sockets::{End, Heard, Local, Sockets};
-use crate::control::{Address, ControlMessage, HealthMessage, Peer, Reply, Resources};
+use crate::control::{
+    Address, ControlMessage, HealthMessage, Peer, Reply, Request, Resources, VoteClaim,
+};
 use crate::id::{ConnectionId, Incarnation, NodeId};
 use crate::link::handshake::VERSIONS;
 use crate::master::duties::WORKERS_MAX;
@@ -229,6 +231,20 @@ impl<F: Faults> NodeProcess<F> {
             Command::Request { id: name, request } => {
                 return self.requests.add_command(now, id, name, request, self.leader(now), out);
             }
+            Command::ClaimVote { id: name, voters } => match self.claim(voters) {
+                Ok(claim) => {
+                    let request = Request::ClaimVote(claim);
+                    return self.requests.add_command(
+                        now,
+                        id,
+                        name,
+                        request,
+                        self.leader(now),
+                        out,
+                    );
+                }
+                Err(reason) => Answer::Refused { reason },
+            },
             Command::Readmit => self.readmit(now),
             Command::Voters { voters } => {
                 self.know_voters(voters);
@@ -237,6 +253,17 @@ impl<F: Faults> NodeProcess<F> {
             _ => Answer::Refused { reason: "this is a node: ask the app master of the app".into() },
         };
         out.push(ProcessEffect::Answer { id, answer });
+    }
+
+    /// The claim of its master to a vote, or why the master cannot vote.
+    fn claim(&self, voters: BTreeSet<Address>) -> Result<VoteClaim, String> {
+        let (node, address) = (self.node, self.address.clone());
+        let quorum = self.master.as_ref().ok_or("this node has no master")?.quorum();
+        if let Some(why) = quorum.unfit() {
+            return Err(format!("{why}: `gear-node voters --readmit {}`", node.0));
+        }
+        let folder = quorum.folder().ok_or("its master waits for its disk")?;
+        Ok(VoteClaim { node, folder, address, voters })
     }
 
     /// The master that seems to lead.
@@ -258,13 +285,16 @@ impl<F: Faults> NodeProcess<F> {
             return self.send(now, Peer::Node(master), message, out);
         }
         // A master without a connection may know it. The worker's reports soon open one.
-        let reply = if known.is_some() && self.leader(now) == Some(master) {
+        let reply = if known.is_none() || self.leader(now) != Some(master) {
+            Reply::NotLeader { leader: None }
+        } else if matches!(request, Request::ClaimVote(_)) {
+            // A rolling upgrade waits for this node, and only then reaches the leader.
+            Reply::Done
+        } else {
             let reason = "the leader of the masters runs an earlier version of Gear, which does \
                           not know this command: upgrade all nodes first"
                 .to_string();
             Reply::Refused { reason }
-        } else {
-            Reply::NotLeader { leader: None }
         };
         self.requests.on_reply(now, master, id, reply, out);
     }

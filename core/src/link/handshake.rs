@@ -36,7 +36,7 @@ use crate::id::AppTerm;
 /// [`Request::Health`](crate::control::Request::Health), and tasks read state in an LSM tree. With
 /// version 14, sinks show their [last records](crate::tail), and apps
 /// [ask for executors](crate::control::Demand). With version 15, tasks read SST files whose
-/// entries share their keys.
+/// entries share their keys, and masters [claim their votes](crate::control::VoteClaim).
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff
 /// [`Request::Forget`]: crate::control::Request::Forget

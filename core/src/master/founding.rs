@@ -56,6 +56,8 @@ pub struct Candidate {
     pub join: Vec<String>,
     /// Number of masters of the cluster that it would create.
     pub masters: u32,
+    /// The addresses of these masters; empty if any nodes will do.
+    pub voters: Vec<String>,
     /// The id of that cluster. The driver draws it.
     pub new_cluster: u64,
 }
@@ -67,9 +69,15 @@ impl Candidate {
 
     /// Whether the node may create a cluster. If its data folder is lost, it cannot know that there
     /// is one until it hears the others. With several masters, it has to hear them first. A single
-    /// master does not wait for others, so only the absence of `--join` says that it is the first.
+    /// master does not wait for others, so only `--voters` or the absence of `--join` says that it
+    /// is the first.
     fn creates(&self) -> bool {
-        self.join.is_empty() || (self.is_first() && self.masters > 1)
+        self.join.is_empty() || (self.is_first() && (self.masters > 1 || !self.voters.is_empty()))
+    }
+
+    /// Whether the node at this address may be one of the first voters.
+    fn accepts(&self, address: &Address) -> bool {
+        self.voters.is_empty() || self.voters.contains(&address.0)
     }
 }
 
@@ -142,6 +150,10 @@ fn choose(me: &Candidate, heard: &[Heard]) -> Step {
                  --advertise and the host name of its machine",
                 me.listen
             ),
+            _ if !me.voters.is_empty() => format!(
+                "the node at {} creates the cluster when all nodes of --voters run",
+                me.voters[0]
+            ),
             0 => "no node at the addresses of --join has answered yet".into(),
             _ => format!(
                 "the node that creates the cluster is still waiting for other masters; if all \
@@ -150,13 +162,22 @@ fn choose(me: &Candidate, heard: &[Heard]) -> Step {
         };
         return Step::Wait(reason);
     }
-    let ready = || others().filter(|it| !it.suspected);
+    let ready = || others().filter(|it| !it.suspected && me.accepts(&it.listen));
     // Of two nodes at one address, one is gone with its data folder. It must not vote, so neither
     // counts until one is suspected.
     let is_alone = |it: &&Heard| ready().filter(|other| other.listen == it.listen).count() == 1;
     let ready = ready().filter(is_alone).map(|it| (it.node, it.listen.clone()));
     let ready = ready.collect_map();
     let wanted = me.masters as usize - 1;
+    let is_missing = |at: &&str| *at != me.listen.0 && ready.values().all(|it| it.0 != *at);
+    let missing: Vec<&str> = me.voters.iter().map(String::as_str).filter(is_missing).collect();
+    if !missing.is_empty() {
+        return Step::Wait(format!(
+            "no node has answered at {} yet: start all nodes of --voters, each with --advertise \
+             and its host in that list",
+            missing.join(" and ")
+        ));
+    }
     if ready.len() < wanted {
         let reason = format!(
             "{} of {} masters are running: start {} more with --join {} (if this node has lost its \
@@ -225,7 +246,8 @@ mod tests {
 
     fn candidate(node: u64, joins: bool, masters: u32) -> Candidate {
         let join = Vec::from_iter(joins.then(|| at(1).0));
-        Candidate { node: NodeId(node), listen: at(node), join, masters, new_cluster: 0 }
+        let (listen, voters) = (at(node), Vec::new());
+        Candidate { node: NodeId(node), listen, join, masters, voters, new_cluster: 0 }
     }
 
     fn heard(node: u64, cluster: Option<u64>, voters: &[u64]) -> Heard {
@@ -278,6 +300,23 @@ mod tests {
         let formed = [heard(2, Some(7), &[2, 5, 9]), heard(9, Some(7), &[2, 5, 9])];
         assert!(matches!(step(5, 3, &formed), Step::Store(Membership { cluster: 7, .. })));
         assert!(matches!(step(5, 3, &[]), Step::Wait(..)));
+    }
+
+    #[test]
+    fn only_the_nodes_that_the_operator_names_are_the_first_voters() {
+        let named = |node, voters: &[u64]| {
+            let voters: Vec<String> = voters.iter().map(|it| at(*it).0).collect();
+            let masters = voters.len() as u32;
+            Candidate { join: voters.clone(), voters, ..candidate(node, true, masters) }
+        };
+        let mut there = Vec::from([1, 2, 3, 8].map(|node| heard(node, None, &[])));
+        for (node, says) in [(7, "at host-9:7400 yet"), (1, "at host-7:7400 creates")] {
+            let waits = choose(&named(node, &[7, 8, 9]), &there);
+            assert!(matches!(&waits, Step::Wait(reason) if reason.contains(says)), "{waits:?}");
+        }
+        there.push(heard(9, None, &[]));
+        assert_eq!(begins(&choose(&named(7, &[7, 8, 9]), &there)), [7, 8, 9]);
+        assert_eq!(begins(&choose(&named(7, &[7]), &there)), [7]);
     }
 
     #[test]

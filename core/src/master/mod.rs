@@ -24,6 +24,7 @@ use duties::{AppNews, Hearing, Leader};
 pub use quorum::QuorumMessage;
 use quorum::{
     Formation, Quorum, QuorumConfig, QuorumEffect, QuorumInput, QuorumRole, UpdateNumber,
+    VotersError,
 };
 use state::State;
 
@@ -476,6 +477,11 @@ impl<F: Faults> Master<F> {
             | Request::Update { .. }
             | Request::CallOff { .. } => {
                 leader.hear_request(from, id, request, said);
+            }
+            Request::ClaimVote(claim) => {
+                let claimed = self.quorum.claim_vote(now, &claim, asked);
+                let refused = |error: VotersError| Reply::Refused { reason: error.to_string() };
+                reply(from, id, claimed.map_or_else(refused, |()| Reply::Done), said);
             }
             Request::Voters { .. } if state.has_done(id) && !F::has(Fault::RepeatOrders) => {
                 reply(from, id, Reply::Done, said);

@@ -77,7 +77,7 @@ impl Candidate {
         !self.drains && self.has_labels(request) && covers(self.capacity, request.resources)
     }
 
-    fn has_room(&self, request: &Request) -> bool {
+    pub(crate) fn has_room(&self, request: &Request) -> bool {
         !self.drains
             && covers(self.free(), request.resources)
             && self.process_count() < PROCESSES_PER_WORKER_MAX

@@ -2,6 +2,7 @@
 //! folders are lost. Gossip gives each node a stale and partial view. The rules:
 //!
 //! * A cluster has one set of first voters, and no two of them have the same address.
+//! * If the operator names the voters, these are the first ones.
 //! * A node stays in its cluster.
 //! * There is one cluster, unless the founder has lost its folder and no member could tell it.
 //! * When the faults are over, all nodes join that one cluster.
@@ -62,11 +63,12 @@ impl Founding {
         let all: Vec<String> = (0..count).map(|index| format!("m{index}:7400")).collect();
         // All nodes have the same options, or the others name the first one.
         let is_alike = masters > 1 && random.permille(500);
+        let named = if is_alike && seed.is_multiple_of(2) { &all[..masters as usize] } else { &[] };
         let machine = |(index, listen): (usize, &String)| {
             let join = if is_alike { all.clone() } else { all[..index.min(1)].to_vec() };
             let (node, listen, new_cluster) =
                 (NodeId(random.next()), Address(listen.clone()), random.next());
-            let me = Candidate { node, listen, join, masters, new_cluster };
+            let me = Candidate { node, listen, join, masters, voters: named.to_vec(), new_cluster };
             Machine {
                 me,
                 stored: None,
@@ -181,6 +183,9 @@ impl Founding {
         let first = self.clusters.entry(cluster).or_insert_with(|| voters.clone());
         if *first != voters || BTreeSet::from_iter(voters.values()).len() != me.masters as usize {
             return Err(format!("the first voters are {first:?} and {voters:?}"));
+        }
+        if !me.voters.is_empty() && voters.values().any(|it| !me.voters.contains(&it.0)) {
+            return Err(format!("the first voters are {voters:?}, but others were named"));
         }
         if self.clusters.len() > 1 && !self.report.fired.contains_key("wipe-disk") {
             return Err("there are two clusters, although no data folder was lost".into());

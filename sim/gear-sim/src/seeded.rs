@@ -72,8 +72,16 @@ impl host::Faults for Seeded {
         }
         let Some(mut choices) = CHOICES.get() else { return usual };
         // Each place has its turn in half of the runs, so that one cannot hide what another shows.
-        let place = place as u64;
+        let (is_for_whole_run, place) = (place == host::Rare::RebalanceDelay, place as u64);
         let part = Part::ChoicePlaces as u64 + place;
+        if is_for_whole_run {
+            // The leader asks at each decision, so a choice for each call would always be the
+            // shortest delay.
+            let is_rare = Random::for_part(choices.seed, part).permille(100);
+            choices.rare |= u64::from(is_rare) << place;
+            CHOICES.set(Some(choices));
+            return if is_rare { others[0] } else { usual };
+        }
         if !Random::for_part(choices.seed, part).permille(500) {
             return usual;
         }
@@ -170,6 +178,7 @@ pub const PLACES: &[(host::Rare, &str)] = &[
     (host::Rare::DiskPause, "a master soon tried its disk again"),
     (host::Rare::ChannelMemory, "the channels within a process shared little memory"),
     (host::Rare::Pressure, "little state was enough for sources to wait for each other"),
+    (host::Rare::RebalanceDelay, "the leader spread executors soon after a node had come"),
 ];
 
 #[cfg(test)]

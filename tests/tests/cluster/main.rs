@@ -5,6 +5,7 @@ mod backfill;
 mod bad_input;
 mod bad_versions;
 mod chaos;
+mod declared;
 mod documents;
 mod full_disk;
 mod job_ports;

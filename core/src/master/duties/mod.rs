@@ -22,6 +22,7 @@
 //! | `autoscaling` | adds and removes executors of apps that have a range |
 //! | `inputs` | which nodes have the input of a job |
 //! | `drain` | moves processes away from drained workers |
+//! | `rebalancing` | spreads executors again after a node has joined |
 //! | `health/` | complaints, checks, and hosts that are half broken |
 //! | `orders` | orders to workers and app masters |
 
@@ -33,6 +34,7 @@ mod hearing;
 mod inputs;
 mod orders;
 mod placement;
+mod rebalancing;
 mod requests;
 pub(super) mod status;
 mod supervision;
@@ -65,6 +67,8 @@ pub(super) use hearing::Hearing;
 use inputs::Inputs;
 use orders::{Orders, Sender};
 pub use placement::UNPLACED;
+pub use rebalancing::REBALANCE_DELAY;
+use rebalancing::Rebalancing;
 use requests::Requests;
 pub use requests::{
     APPS_RUNNING_MAX, FOLDER_BYTES_MAX, NAME_BYTES_MAX, REQUESTS_REMEMBERED, REQUESTS_WAITING_MAX,
@@ -193,6 +197,7 @@ pub(super) struct Leader<F> {
     outstanding: Option<Outstanding>,
     waiting: Waiting,
     successors: Successors,
+    rebalancing: Rebalancing,
     orders: Orders,
     committed_noted: Time,
     /// True if something has changed, so that there may be something to decide.
@@ -232,6 +237,7 @@ impl<F: Faults> Leader<F> {
             outstanding: None,
             waiting: BTreeMap::new(),
             successors: Successors::default(),
+            rebalancing: Rebalancing::default(),
             orders: Orders::new(state),
             committed_noted: now,
             needs_decision: true,
@@ -296,6 +302,7 @@ impl<F: Faults> Leader<F> {
         drain::drain(view, &mut self.waiting, &mut change);
         versions::update::return_from_failed::<F>(view, &mut change);
         autoscaling::resize::<F>(view, &self.failures, &mut change);
+        self.rebalancing.move_one::<F>(view, &self.failures, &mut change);
         forget_ended(view, &mut change);
         returned.into_iter().for_each(|returned| self.health.returned(returned));
         if change.is_empty() {

@@ -119,6 +119,7 @@ impl<F: Faults> Leader<F> {
                 | Request::Cluster
                 | Request::Health
                 | Request::Autoscaling
+                | Request::ClaimVote(_)
                 | Request::Input { .. } => {
                     unreachable!("the master answers requests that do not change the state")
                 }

@@ -248,22 +248,38 @@ impl Workers {
         for worker in lost {
             let heard = self.reports.get_mut(&worker).expect("lost workers are in `reports`");
             heard.lost = true;
-            let text = if self.gone.contains(&worker) {
-                format!("{worker} is lost: its host refuses connections, so its process has ended")
+            let (level, what) = if state.drains.contains(&worker) && heard.running().count() == 0 {
+                (Level::Info, "has stopped after it was drained".into())
+            } else if self.gone.contains(&worker) {
+                let why = "its host refuses connections, so its process has ended";
+                (Level::Warning, format!("is lost: {why}"))
             } else {
-                format!("{worker} is lost: it has not reported for {} s", GRACE.as_secs())
+                (Level::Warning, format!("is lost: it has not reported for {} s", GRACE.as_secs()))
             };
-            change.notice(Level::Warning, text);
+            change.notice(level, format!("{worker} {what}"));
         }
         self.forget_workers(now, state, change);
         forget_drains(state, change);
     }
 
-    /// Forgets workers that have been silent for long and have no processes.
+    /// True if a worker was drained and has stopped, and another one runs at its address: a pod
+    /// that keeps no data comes back as another node.
+    fn is_replaced(&self, now: Time, worker: NodeId, state: &State) -> bool {
+        let address = state.worker(worker).map(|it| &it.address);
+        let is_there = |node: &NodeId| {
+            self.living(now, *node).is_some_and(|it| Some(&it.record.address) == address)
+        };
+        state.drains.contains(&worker)
+            && self.is_worker_silent(now, worker)
+            && self.reports.keys().any(is_there)
+    }
+
+    /// Forgets workers without processes that have been silent for long, or were replaced.
     fn forget_workers(&mut self, now: Time, state: &State, change: &mut Change) {
         for worker in state.workers.keys() {
             let last = self.reports.get(worker).map_or(Time::ZERO, |heard| heard.at);
-            if now.since(last.max(self.listening_since)) < WORKER_FORGOTTEN_AFTER {
+            let is_recent = now.since(last.max(self.listening_since)) < WORKER_FORGOTTEN_AFTER;
+            if is_recent && !self.is_replaced(now, *worker, state) {
                 continue;
             }
             let busy = state.running().any(|(id, app)| {

@@ -33,7 +33,7 @@ pub(super) struct Change {
     pub(super) since: Time,
     /// The last update at that time. The newcomer must have stored it.
     pub(super) number: u64,
-    /// True if an operator requested the change, false if a readmitted master asks for its place.
+    /// True if an operator requested the change, false if a master asks for its place.
     pub(super) by_command: bool,
 }
 
@@ -156,14 +156,20 @@ impl<S: Replicated, F: Faults> Quorum<S, F> {
     }
 
     fn write_change(&mut self, now: Time, change: &Change, out: &mut Vec<QuorumEffect>) {
+        let before = self.voters().current();
+        let newcomer = change.newcomer.as_ref().filter(|_| !change.by_command);
+        let text = newcomer.map(|Newcomer { node, address, .. }| {
+            match before.iter().any(|(old, voter)| old == node || voter.address == *address) {
+                true => format!(
+                    "the master of {node} votes with a new data folder; votes of its old folder do \
+                     not count"
+                ),
+                false => format!("the master of {node} votes from now on"),
+            }
+        });
         let voters = self.voters().towards(change.next());
         self.write_voters(now, voters, out);
-        if let Some(newcomer) = change.newcomer.as_ref().filter(|_| !change.by_command) {
-            let text = format!(
-                "the master of {} votes with a new data folder; votes of its old folder do not \
-                 count",
-                newcomer.node
-            );
+        if let Some(text) = text {
             out.push(QuorumEffect::Notice(Notice { level: Level::Info, text }));
         }
     }

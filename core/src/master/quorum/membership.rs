@@ -53,6 +53,18 @@ pub enum VotersError {
         /// Its node.
         node: NodeId,
     },
+    /// The voters do not fulfil the claim of a master yet.
+    #[error("the leader changes the voters as soon as a majority of the new ones answers")]
+    Claimed,
+    /// A master claims the vote of one that still answers.
+    #[error(
+        "another node votes at {address}, and still answers: if it runs on, start each node with \
+         --advertise and the host name of its own machine"
+    )]
+    SameAddress {
+        /// The address of both.
+        address: Address,
+    },
     /// The new master answers, but does not store the state in time.
     #[error(
         "the master of {node} answers, but has not stored the masters' state in time: check the \

@@ -5,6 +5,7 @@
 //! The state is generic ([`Replicated`]), so that tests can use a set of numbers.
 
 mod change;
+mod claim;
 mod election;
 mod failure;
 mod leader;

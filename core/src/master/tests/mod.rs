@@ -9,6 +9,7 @@ mod outages;
 mod parts;
 mod places;
 mod random;
+mod rebalancing;
 mod scenarios;
 mod untimely;
 mod updates;

@@ -72,6 +72,11 @@ fn rows(nodes: &[NodeEntry], shunned: &[ShunnedNode], is_stale: bool) -> Lines {
             (false, true) => "voter",
             (false, false) => "",
         };
+        let state = match (node.has_left(), node.suspected) {
+            (true, _) => "left",
+            (false, true) => "suspected",
+            (false, false) => "alive",
+        };
         let worker = match &node.worker {
             None => "",
             Some(it) if it.drains && it.processes.is_empty() => "drained",
@@ -92,7 +97,7 @@ fn rows(nodes: &[NodeEntry], shunned: &[ShunnedNode], is_stale: bool) -> Lines {
             node.node.clone(),
             node.listen.clone(),
             node.http.clone(),
-            if node.suspected { "suspected" } else { "alive" }.into(),
+            state.into(),
             master.into(),
             worker.into(),
             slots,

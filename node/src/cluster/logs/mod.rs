@@ -1,5 +1,6 @@
 //! The logs of jobs' processes, in files that are rotated to limit their size.
 
+mod echo;
 mod writer;
 
 use std::collections::BTreeSet;

@@ -10,6 +10,7 @@ use gear_core::control::ProcessId;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
+use super::echo::LogEcho;
 use super::{Log, last_words, remove_old};
 
 /// Maximum number of bytes that wait for the disk, for each process.
@@ -68,10 +69,11 @@ pub(crate) struct LogWriter(Arc<LogQueue>);
 
 impl LogWriter {
     /// Opens the log of a process, after old logs of its app were removed. `runs` says which
-    /// processes still run.
+    /// processes still run. With `echo`, the name of its app, the node's log gets the lines too.
     pub(crate) async fn open(
         logs: PathBuf,
         process: ProcessId,
+        echo: Option<String>,
         runs: impl Fn(ProcessId) -> bool + Send + 'static,
     ) -> io::Result<Self> {
         let this = Self(Arc::default());
@@ -87,7 +89,7 @@ impl LogWriter {
             };
             // This fails if the process was given up meanwhile; then the queue is closed.
             let _ = opened.send(Ok(()));
-            if let Some(asker) = write(&shared, log) {
+            if let Some(asker) = write(&shared, log, echo.map(|it| LogEcho::new(it, process))) {
                 let _ = asker.send(last_words(&logs, process));
             }
         })?;
@@ -170,7 +172,11 @@ pub(crate) fn wait_until_written(logs: &Path, most: Duration) -> bool {
 }
 
 /// Writes everything that comes, until the queue is closed. Returns who asks for the last words.
-fn write(shared: &LogQueue, mut log: Log) -> Option<oneshot::Sender<Option<String>>> {
+fn write(
+    shared: &LogQueue,
+    mut log: Log,
+    mut echo: Option<LogEcho>,
+) -> Option<oneshot::Sender<Option<String>>> {
     // Bytes that are missing at the end of the log.
     let mut missing = 0;
     loop {
@@ -194,6 +200,9 @@ fn write(shared: &LogQueue, mut log: Log) -> Option<oneshot::Sender<Option<Strin
             if missing > 0 || log.write(part).is_err() {
                 missing += part.len() as u64;
             }
+        }
+        if let Some(echo) = &mut echo {
+            echo.write(&output);
         }
         if dropped > 0 {
             missing += dropped;
@@ -229,7 +238,7 @@ mod tests {
     const PROCESS: ProcessId = ProcessId { app: AppId(3), role: Role::Executor(ExecutorId(1)) };
 
     async fn open(logs: &TempDir) -> LogWriter {
-        let opened = LogWriter::open(logs.path().into(), PROCESS, |_| false).await;
+        let opened = LogWriter::open(logs.path().into(), PROCESS, None, |_| false).await;
         opened.expect("there is a folder")
     }
 

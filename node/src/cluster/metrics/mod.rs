@@ -7,15 +7,16 @@
 //!
 //! Only the [`Recorder`] remembers earlier reports, for REST and the charts of the dashboard.
 
+mod moves;
 mod node;
 mod proc;
 mod query;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-use gear_core::control::ClusterStatus;
+use gear_core::control::{ClusterStatus, HealthStatus};
 use gear_core::id::NodeId;
 use prometheus::{Encoder as _, IntCounterVec, Opts, Registry, TextEncoder};
 
@@ -26,6 +27,7 @@ pub use crate::dashboard::activity::Recorder;
 pub(crate) use crate::dashboard::activity::{RollBack, since_epoch};
 pub use crate::dashboard::prometheus::{CONTENT_TYPE, SERIES_MAX};
 use crate::dashboard::prometheus::{Families, apps, own, tasks};
+use moves::MoveCounter;
 pub(crate) use proc::{Usage, usage};
 
 /// The state of a node from which its metrics are computed.
@@ -54,6 +56,7 @@ pub struct Metrics {
     requests: IntCounterVec,
     /// 0 unless this node leads. [`Scrape`] is released, and cannot get a field for it.
     nodes_wanted: Arc<AtomicU32>,
+    moves: Arc<Mutex<MoveCounter>>,
 }
 
 impl Metrics {
@@ -66,7 +69,7 @@ impl Metrics {
         let requests = IntCounterVec::new(requests, &["endpoint", "status"])
             .expect("its name and its labels are constants");
         registry.register(Box::new(requests.clone())).expect("nothing else is registered");
-        Self { node, registry, requests, nodes_wanted: Arc::default() }
+        Self { node, registry, requests, nodes_wanted: Arc::default(), moves: Arc::default() }
     }
 
     /// Counts a REST request that was answered. `endpoint` is the pattern of its route, of which
@@ -79,9 +82,14 @@ impl Metrics {
         self.nodes_wanted.store(nodes.unwrap_or(0), Ordering::Relaxed);
     }
 
+    pub(crate) fn count_moves(&self, health: &HealthStatus, apps: &[AppSummary]) {
+        self.moves.lock().unwrap_or_else(PoisonError::into_inner).count(&health.removed, apps);
+    }
+
     fn families(&self, scrape: &Scrape, now: SystemTime) -> Vec<prometheus::proto::MetricFamily> {
         let mut all = Families::new(SERIES_MAX);
         node::collect(&mut all, self.node, scrape);
+        self.moves.lock().unwrap_or_else(PoisonError::into_inner).collect(&mut all, &scrape.apps);
         if let nodes @ 1.. = self.nodes_wanted.load(Ordering::Relaxed) {
             let help = "Nodes for all executors that the apps want, and one to spare";
             all.gauge("gear_nodes_wanted", help, &[], nodes.into());

@@ -3,8 +3,8 @@
 use gear_core::id::NodeId;
 
 use super::{Scrape, proc, since_epoch};
-use crate::cluster::api::TurnedAway;
-use crate::cluster::api::types::AppSummary;
+use crate::cluster::api::types::{AppSummary, has_left};
+use crate::cluster::api::{KnownNode, TurnedAway};
 use crate::cluster::version::VERSION;
 use crate::dashboard::prometheus::{Families, Label};
 
@@ -12,11 +12,16 @@ pub(super) fn collect(all: &mut Families, node: NodeId, scrape: &Scrape) {
     let help = "The version of this node, as a label";
     all.gauge("gear_build_info", help, &[("version", VERSION.as_str())], 1.0);
     proc::collect_self(all);
-    for suspected in [false, true] {
-        let count = scrape.nodes.iter().filter(|it| it.suspected == suspected).count();
-        let state = if suspected { "suspected" } else { "heard" };
-        let help = "Nodes that gossip knows, by whether they are heard or suspected to be down";
-        all.gauge("gear_nodes", help, &[("state", state)], count as f64);
+    let state = |node: &KnownNode| match &scrape.cluster {
+        _ if !node.suspected => "heard",
+        Some(status) if has_left(node.node, status) => "left",
+        _ => "suspected",
+    };
+    for name in ["heard", "suspected", "left"] {
+        let count = scrape.nodes.iter().filter(|it| state(it) == name).count();
+        let help = "Nodes that gossip knows, by whether they are heard, are suspected to be down, \
+                    or have left after a drain";
+        all.gauge("gear_nodes", help, &[("state", name)], count as f64);
     }
     let help = "Incoming connections that were closed before the peer was accepted";
     let TurnedAway { connections, datagrams } = scrape.turned_away;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use gear_connectors::internal::durable;
@@ -38,14 +38,14 @@ pub(super) enum WrongStore {
     /// The node has used it before, and it is empty now.
     #[error(
         "the checkpoint store {url} has lost its content, and apps would start over without it: \
-         mount its disk, or correct --checkpoints. If it was emptied on purpose, remove {} on \
-         every node", path.display()
+         mount its disk, or correct --checkpoints. If it was emptied on purpose, start all nodes \
+         with --accept-empty-store, which kills these apps"
     )]
     Empty {
         /// The store.
         url: String,
-        /// The file that says that this node has used it.
-        path: PathBuf,
+        /// The id that it had.
+        id: String,
     },
     /// The other nodes use another one.
     #[error(
@@ -76,8 +76,12 @@ pub(crate) struct FoundStore {
 impl FoundStore {
     /// None for a store that is not a folder: it cannot seem to be empty.
     pub(super) fn new(store: &CheckpointStore, id: &str) -> Option<Self> {
-        let is_folder = store.url().starts_with("file:");
-        is_folder.then(|| Self { store: store.clone(), id: id.to_owned() })
+        store.url().starts_with("file:").then(|| Self::awaited(store, id))
+    }
+
+    /// A store of any kind, which does not have this id yet.
+    pub(super) fn awaited(store: &CheckpointStore, id: &str) -> Self {
+        Self { store: store.clone(), id: id.to_owned() }
     }
 
     /// Why processes must not start here; none if the store is there. Processes wait by themselves
@@ -202,7 +206,7 @@ pub(super) async fn check(
             // A store that takes nothing now gets an id at a later start.
             made.ok().and_then(Result::ok).flatten()
         }
-        Verdict::Empty => return Err(WrongStore::Empty { url, path }),
+        Verdict::Empty => return Err(WrongStore::Empty { url, id: used.unwrap_or_default() }),
         // The version before has started with this store, and the master has to vote.
         Verdict::Other if is_upgraded => {
             let wrong = WrongStore::Other { url };
@@ -281,7 +285,7 @@ fn patience(me: &Identity, heard: &[NodeInfo]) -> Duration {
 /// The ids of the stores that `heard` nodes of the cluster use. A node counts as suspected until it
 /// has been heard several times. At the first start, such a node may be the one that told of the
 /// cluster, so it counts if no better one is known.
-fn stores_of_others(me: &Identity, heard: &[NodeInfo]) -> BTreeSet<String> {
+pub(super) fn stores_of_others(me: &Identity, heard: &[NodeInfo]) -> BTreeSet<String> {
     let ids = |suspected: bool| -> BTreeSet<String> {
         let others = heard.iter().filter(|it| it.node != me.node && it.cluster == me.cluster);
         let told = others.filter(|it| it.suspected == suspected && !it.store.is_empty());

@@ -93,7 +93,7 @@ fn votes(cluster: &Cluster) -> bool {
 
 /// Fetches what is missing of the apps' binaries. A master that has replaced another has none of
 /// them, and the last copy could otherwise be lost with the last of the former masters.
-async fn fetch_binaries(cluster: &Cluster, apps: &[AppStatus]) {
+pub(super) async fn fetch_binaries(cluster: &Cluster, apps: &[AppStatus]) {
     let (running, ended): (Vec<_>, Vec<_>) = apps.iter().partition(|it| it.outcome.is_none());
     // Of the apps with the same binary, one that runs is named.
     let wanted: BTreeMap<&[u8], &AppStatus> =

@@ -52,6 +52,8 @@ struct ClusterState {
     requests: AtomicU64,
     /// Why this node cannot process requests yet, for the user.
     waits: Mutex<String>,
+    /// Why this node does not vote although it is to; none if it does, or need not.
+    missing_vote: Mutex<Option<String>>,
     led: LedTerms,
     expiry: KnownExpiry,
 }
@@ -69,6 +71,7 @@ impl Cluster {
             client: crate::cluster::security::draw(),
             requests: AtomicU64::new(0),
             waits: Mutex::new(STARTING.into()),
+            missing_vote: Mutex::default(),
             led: LedTerms::default(),
             expiry: KnownExpiry::default(),
         }))
@@ -94,11 +97,29 @@ impl Cluster {
         *self.0.waits.lock().unwrap_or_else(PoisonError::into_inner) = answer;
     }
 
+    /// Why this node does not vote although `--voters` names it; none if it does, or need not.
+    pub(crate) fn missing_vote(&self) -> Option<String> {
+        self.0.missing_vote.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn set_missing_vote(&self, why: Option<String>) {
+        *self.0.missing_vote.lock().unwrap_or_else(PoisonError::into_inner) = why;
+    }
+
+    /// Asks the leader to let this node's master vote, as `--voters` says.
+    pub(super) async fn claim_vote(&self) -> Answer {
+        let voters = self.config().voters.iter().cloned().map(Address).collect();
+        let claim = Command::ClaimVote { id: self.next_request(), voters };
+        self.command(claim, "no master has answered").await
+    }
+
+    fn next_request(&self) -> RequestId {
+        RequestId { client: self.0.client, number: self.0.requests.fetch_add(1, Ordering::Relaxed) }
+    }
+
     /// Sends a request to the leader of the masters, and waits for the reply.
     pub async fn request(&self, request: Request) -> Reply {
-        let number = self.0.requests.fetch_add(1, Ordering::Relaxed);
-        let id = RequestId { client: self.0.client, number };
-        self.request_as(id, request).await
+        self.request_as(self.next_request(), request).await
     }
 
     /// Like [`Self::request`], with an id from the caller: repeated with the same id, the request

@@ -76,6 +76,12 @@ pub struct StartOptions {
     #[arg(long, env = "GEAR_NODE_MASTERS", value_name = "N")]
     pub masters: Option<u32>,
 
+    /// Addresses (--advertise and the port of --listen) of the nodes whose masters vote, in place
+    /// of --join and --masters; give all nodes the same list. One of these nodes that has lost its
+    /// data folder takes its vote back by itself, and is not ready before
+    #[arg(long, env = "GEAR_NODE_VOTERS", value_name = "HOST:PORT,...", value_delimiter = ',')]
+    pub voters: Vec<String>,
+
     /// Slots for executors on this node; an executor takes 1 unless its app asks for more [default:
     /// the machine's cores, at least 4]
     #[arg(long, env = "GEAR_NODE_SLOTS", value_name = "N")]
@@ -96,6 +102,11 @@ pub struct StartOptions {
     /// the data folder, which is enough for a cluster of one node]
     #[arg(long, env = "GEAR_NODE_CHECKPOINTS", value_name = "URL")]
     pub checkpoints: Option<String>,
+
+    /// If the checkpoint store has lost its content, kill the apps whose state it had, and go on.
+    /// Without this option the node does not start, because the disk may only be unmounted
+    #[arg(long, env = "GEAR_NODE_ACCEPT_EMPTY_STORE")]
+    pub accept_empty_store: bool,
 
     /// How the node does network I/O [default: auto]
     #[arg(long, env = "GEAR_NODE_TRANSPORT", value_name = "KIND", value_enum)]
@@ -132,6 +143,10 @@ pub struct StartOptions {
     /// Log level: error, warn, info, debug, or a filter such as gear=debug [default: info]
     #[arg(long, env = "GEAR_NODE_LOG_LEVEL", value_name = "LEVEL")]
     pub log_level: Option<String>,
+
+    /// Also write what the processes of jobs print to the log of the node
+    #[arg(long, env = "GEAR_NODE_LOG_JOBS")]
+    pub log_jobs: bool,
 
     /// TOML file with these options
     #[arg(long, env = "GEAR_NODE_CONFIG", value_name = "FILE")]
@@ -214,11 +229,14 @@ struct FileOptions {
     #[serde(default)]
     join: Vec<String>,
     masters: Option<u32>,
+    #[serde(default)]
+    voters: Vec<String>,
     slots: Option<u32>,
     memory: Option<String>,
     #[serde(default)]
     label: BTreeMap<String, String>,
     checkpoints: Option<String>,
+    accept_empty_store: Option<bool>,
     transport: Option<TransportKind>,
     shared_memory: Option<SharedMemoryUse>,
     cgroups: Option<CgroupUse>,
@@ -228,6 +246,7 @@ struct FileOptions {
     drain_timeout: Option<String>,
     log: Option<LogFormat>,
     log_level: Option<String>,
+    log_jobs: Option<bool>,
 }
 
 /// Why the configuration of a node is not valid.
@@ -272,6 +291,8 @@ pub struct Config {
     pub join: Vec<String>,
     /// Number of masters of the cluster that it creates.
     pub masters: u32,
+    /// The addresses of the nodes that are to vote; empty if commands decide that.
+    pub voters: Vec<String>,
     /// Slots and memory for the processes of jobs.
     pub capacity: Resources,
     /// Labels by which apps can choose it.
@@ -280,6 +301,8 @@ pub struct Config {
     pub scheduler: Scheduler,
     /// The URL of the checkpoint store; none for a folder in the data folder.
     pub checkpoints: Option<String>,
+    /// Whether it goes on with a checkpoint store that has lost its content.
+    pub accept_empty_store: bool,
     /// How it does network I/O.
     pub transport: TransportKind,
     /// Whether executors share memory with others of the same machine.
@@ -296,6 +319,8 @@ pub struct Config {
     pub log: LogFormat,
     /// The log level, or a filter.
     pub log_level: String,
+    /// Whether its log has the lines of jobs, too.
+    pub log_jobs: bool,
 }
 
 impl Config {
@@ -321,11 +346,8 @@ impl Config {
             }
         };
         let slots = options.slots.or(file.slots).unwrap_or_else(|| cores().max(SLOTS_MIN));
-        let masters = options.masters.or(file.masters).unwrap_or(1);
-        if masters == 0 || masters as usize > VOTERS_MAX {
-            let reason = format!("a cluster has 1 to {VOTERS_MAX} masters; use 1, 3 or 5");
-            return Err(value("masters", &masters.to_string(), reason));
-        }
+        let voters = if options.voters.is_empty() { file.voters } else { options.voters };
+        let masters = count_masters(options.masters.or(file.masters), &voters)?;
         let mut labels = file.label;
         for label in &options.label {
             let Some((key, of)) = label.split_once('=') else {
@@ -341,6 +363,8 @@ impl Config {
             }
         };
         let join = if options.join.is_empty() { file.join } else { options.join };
+        let others = join.into_iter().filter(|it| !voters.contains(it));
+        let join = voters.iter().cloned().chain(others).collect();
         let text = |given: Option<String>, file: Option<String>, default: &str| {
             given.or(file).unwrap_or_else(|| default.to_owned())
         };
@@ -372,10 +396,12 @@ impl Config {
             origins,
             join,
             masters,
+            voters,
             capacity: Resources { slots, memory },
             labels,
             scheduler: Scheduler::default(),
             checkpoints: options.checkpoints.or(file.checkpoints),
+            accept_empty_store: options.accept_empty_store || file.accept_empty_store == Some(true),
             transport: options.transport.or(file.transport).unwrap_or_default(),
             shared_memory: options.shared_memory.or(file.shared_memory).unwrap_or_default(),
             cgroups: options.cgroups.or(file.cgroups).unwrap_or_default(),
@@ -384,6 +410,7 @@ impl Config {
             drain_timeout,
             log: options.log.or(file.log).unwrap_or_default(),
             log_level: text(options.log_level, file.log_level, LOG_LEVEL),
+            log_jobs: options.log_jobs || file.log_jobs == Some(true),
         })
     }
 
@@ -393,6 +420,34 @@ impl Config {
         let host = if host.is_ipv6() { format!("[{host}]") } else { host.to_string() };
         JobPorts { host, range: self.job_ports }
     }
+}
+
+/// The number of masters that `--masters` and `--voters` ask for.
+fn count_masters(masters: Option<u32>, voters: &[String]) -> Result<u32, ConfigError> {
+    let count = format!("a cluster has 1 to {VOTERS_MAX} masters; use 1, 3 or 5");
+    for (index, voter) in voters.iter().enumerate() {
+        let has_port = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok();
+        let reason = if !voter.rsplit_once(':').is_some_and(has_port) {
+            "write HOST:PORT, such as gear-1:7400"
+        } else if voters[..index].contains(voter) {
+            "it is named twice"
+        } else if index == VOTERS_MAX {
+            &count
+        } else {
+            continue;
+        };
+        return Err(value("voters", voter, reason.into()));
+    }
+    let named = voters.len() as u32;
+    let masters = masters.unwrap_or(named.max(1));
+    if masters == 0 || masters as usize > VOTERS_MAX {
+        return Err(value("masters", &masters.to_string(), count));
+    }
+    if named > 0 && masters != named {
+        let reason = format!("--voters names {named} masters: leave out --masters");
+        return Err(value("masters", &masters.to_string(), reason));
+    }
+    Ok(masters)
 }
 
 /// The smallest range of `--job-ports`: for the probe port of the node, an app master and an
@@ -484,7 +539,14 @@ mod tests {
     #[test]
     fn what_means_nothing_is_refused_by_its_option() {
         let default = StartOptions::default;
+        let voters = |list: &str| StartOptions {
+            voters: list.split(',').map(str::to_owned).collect(),
+            ..default()
+        };
         let cases = [
+            (voters("a:1,b"), "--voters b: write HOST:PORT"),
+            (voters("a:1,b:1,a:1"), "--voters a:1: it is named twice"),
+            (StartOptions { masters: Some(3), ..voters("a:1") }, "leave out --masters"),
             (StartOptions { listen: Some("nowhere".into()), ..default() }, "--listen nowhere"),
             (StartOptions { http: Some("127.0.0.1:x".into()), ..default() }, "--http"),
             (

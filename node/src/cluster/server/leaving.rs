@@ -40,6 +40,11 @@ fn drain_state(status: &ClusterStatus, me: NodeId) -> DrainState {
     if others.any(|(_, it)| takes(it)) { DrainState::CanMove } else { DrainState::NoOtherNode }
 }
 
+/// True if the masters know the worker of a node, and its master does not vote.
+fn is_plain_worker(status: &ClusterStatus, node: NodeId) -> bool {
+    status.workers.contains_key(&node) && !status.voters.contains_key(&node)
+}
+
 /// The state of the cluster from its leader; none if the leader does not answer.
 async fn cluster_status(cluster: &Cluster) -> Option<ClusterStatus> {
     match timeout(ANSWER_TIMEOUT, cluster.request(Request::Cluster)).await {
@@ -60,18 +65,18 @@ pub(super) async fn leave(cluster: &Cluster, stored: &StoredIdentity, grace: Dur
         return;
     }
     let until = Instant::now() + grace;
-    let mut told = false;
+    let (me, mut told) = (cluster.node(), false);
     let leaving = async {
         let mut heard = Instant::now();
         loop {
-            match cluster_status(cluster)
-                .await
-                .map(|status| (drain_state(&status, cluster.node()), status))
-            {
-                Some((DrainState::Idle, _)) => return "its work has moved to others",
+            match cluster_status(cluster).await.map(|status| (drain_state(&status, me), status)) {
+                // The others miss a node that stops without a drain, and rightly so if it votes.
+                Some((DrainState::Idle, status)) if told || !is_plain_worker(&status, me) => {
+                    return "its work has moved to others";
+                }
                 Some((DrainState::NoOtherNode, _)) => return "no other node takes its work",
-                Some((DrainState::CanMove, status)) if !told => {
-                    let mine = status.workers.get(&cluster.node());
+                Some((_, status)) if !told => {
+                    let mine = status.workers.get(&me);
                     // A drain that a user has requested must stay in force after the next start.
                     if !mine.is_some_and(|it| it.drains)
                         && let Err(error) = stored.change(|identity| identity.leaves = true)

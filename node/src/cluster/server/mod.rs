@@ -10,6 +10,7 @@ mod config;
 mod control;
 mod copies;
 mod dumps;
+mod emptied;
 mod files;
 pub(crate) mod folder;
 mod foreign;
@@ -20,6 +21,7 @@ mod load;
 mod machine;
 mod security;
 mod stored;
+mod vote;
 mod watcher;
 
 use std::collections::BTreeMap;
@@ -236,6 +238,8 @@ async fn run_node(
         checkpoints,
         dates: DateNotes::open(stored.folder.dates()),
     });
+    let is_named = config.voters.contains(&listen.0);
+    cluster.set_missing_vote(is_named.then(|| "this node has not claimed its vote yet".into()));
     let warning = secured.exposure.warning();
     let known = cluster.expiry().clone();
     if let Some(ends) = secured.ends {
@@ -257,6 +261,9 @@ async fn run_node(
         joined = start_in_cluster(&config, &stored, control, gossip, &cluster, groups) => joined?,
     };
     watching.spawn(cleaning::clean(cluster.clone()));
+    if is_named {
+        watching.spawn(vote::keep(cluster.clone()));
+    }
     let JoinedNode { mut running, mut watcher } = joined;
     let mut leaves = false;
     let mut outcome = tokio::select! {
@@ -398,14 +405,7 @@ async fn start_in_cluster(
 ) -> Result<JoinedNode, StartError> {
     let (id, voters) = join_cluster(config, stored, &control, &mut gossip, cluster).await?;
     cluster.joins();
-    let mut store = None;
-    // Without the option, each node has a store in its data folder.
-    if config.checkpoints.is_some()
-        && let Some(id) = checkpoints::check(cluster.checkpoints(), stored, &mut gossip).await?
-    {
-        gossip.publish_store(&id).await;
-        store = FoundStore::new(cluster.checkpoints(), &id);
-    }
+    let store = find_store(config, stored, &mut gossip, cluster).await?;
     let identity = stored.identity();
     let is_master = voters.contains_key(&identity.node);
     let formation = match (is_master, identity.formed) {
@@ -430,6 +430,7 @@ async fn start_in_cluster(
         cache: stored.folder.cache(),
         logs: stored.folder.logs(),
         log: config.log_level.clone(),
+        repeats_logs: config.log_jobs,
         binaries: cluster.binaries().clone(),
         table: cluster.children().clone(),
         cgroups,
@@ -471,6 +472,33 @@ async fn start_in_cluster(
     Ok(JoinedNode { running, watcher })
 }
 
+/// Checks the checkpoint store. Returns it if processes must not start while it lacks its id.
+async fn find_store(
+    config: &Config,
+    stored: &Arc<StoredIdentity>,
+    gossip: &mut Gossip,
+    cluster: &Cluster,
+) -> Result<Option<FoundStore>, StartError> {
+    // Without the option, each node has a store in its data folder.
+    if config.checkpoints.is_none() {
+        return Ok(None);
+    }
+    let store = cluster.checkpoints();
+    match checkpoints::check(store, stored, gossip).await {
+        Ok(None) => Ok(None),
+        Ok(Some(id)) => {
+            gossip.publish_store(&id).await;
+            Ok(FoundStore::new(store, &id))
+        }
+        Err(WrongStore::Empty { id, .. }) if config.accept_empty_store => {
+            let found = FoundStore::awaited(store, &id);
+            tokio::spawn(emptied::reset(cluster.clone(), Arc::clone(stored), gossip.clone(), id));
+            Ok(Some(found))
+        }
+        Err(wrong) => Err(wrong.into()),
+    }
+}
+
 /// Waits until the node knows its cluster, and stores that.
 async fn join_cluster(
     config: &Config,
@@ -484,6 +512,7 @@ async fn join_cluster(
         listen: control.address().clone(),
         join: config.join.clone(),
         masters: config.masters,
+        voters: config.voters.clone(),
         new_cluster: crate::cluster::security::draw(),
     };
     let mut said = String::new();

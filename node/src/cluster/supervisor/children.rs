@@ -85,6 +85,8 @@ pub(crate) struct ChildConfig {
     pub(crate) logs: PathBuf,
     /// The filter for their logs.
     pub(crate) log: String,
+    /// True if the log of the node has their lines, too.
+    pub(crate) repeats_logs: bool,
     /// The jobs' binaries.
     pub(crate) binaries: Binaries,
     /// The table of all children.
@@ -308,7 +310,8 @@ impl ChildProcess {
         let binary = binary.map_err(|error| cannot_get(&error))?;
         let table = self.config.table.clone();
         let runs = move |process| table.runs(process);
-        let log = LogWriter::open(self.config.logs.clone(), self.process, runs).await;
+        let echo = self.config.repeats_logs.then(|| order.spec.name.clone());
+        let log = LogWriter::open(self.config.logs.clone(), self.process, echo, runs).await;
         let log = log.map_err(|error| {
             let logs = self.config.logs.display();
             not_ready(format_args!("no log can be written to {logs}: {error}{}", advice(&error)))
@@ -588,7 +591,7 @@ mod tests {
         let process = ProcessId { app: gear_core::id::AppId(1), role };
         let local = tokio::task::LocalSet::new();
         let finished = local.run_until(async {
-            let log = LogWriter::open(logs.path().into(), process, |_| false).await;
+            let log = LogWriter::open(logs.path().into(), process, None, |_| false).await;
             let log = Rc::new(log.expect("there is a folder"));
             program.process_group(0).stdout(Stdio::piped());
             let mut child = program.spawn().expect("it starts");

@@ -176,6 +176,11 @@ impl Room {
         room
     }
 
+    /// The workers, with what is in use or reserved on each.
+    pub(in crate::master::duties) fn workers(&self) -> impl Iterator<Item = &Candidate> {
+        self.workers.iter()
+    }
+
     fn drain_blocklisted(&mut self, drains: bool) {
         let blocklisted =
             self.workers.iter_mut().filter(|it| self.blocklisted.contains_key(&it.node));

@@ -3,6 +3,7 @@
 mod bugs;
 mod by_hand;
 mod random;
+mod volumes;
 mod world;
 
 use alloc::collections::BTreeSet;

@@ -88,7 +88,7 @@ fn alive<F: Faults>(world: &World<F>) -> Vec<u64> {
     world.nodes.iter().filter(|(_, node)| node.quorum.is_some()).map(|(id, _)| *id).collect()
 }
 
-fn restart<F: Faults>(world: &mut World<F>, id: u64) {
+pub(super) fn restart<F: Faults>(world: &mut World<F>, id: u64) {
     // The node may have died before its first write.
     let formation = match world.nodes[&id].formed {
         true => Formation::Before,

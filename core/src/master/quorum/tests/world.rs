@@ -14,7 +14,7 @@ use super::super::{
     QuorumMessage, QuorumRole,
 };
 use super::Updates;
-use crate::control::Address;
+use crate::control::{Address, VoteClaim};
 use crate::fault::Faults;
 use crate::id::{Incarnation, MasterTerm, NodeId, Token};
 use crate::random::Random;
@@ -129,22 +129,26 @@ impl<F: Faults> World<F> {
             votes: BTreeMap::new(),
         };
         for id in 0..founders + spare {
-            let node = Node {
-                quorum: None,
-                disk: Disk::new(),
-                requests: VecDeque::new(),
-                life: 0,
-                offset: 0,
-                speed: 1_000,
-                timer: None,
-                formed: false,
-                failed: false,
-            };
-            world.nodes.insert(id, node);
-            let formation = if id < founders { Formation::First } else { Formation::Joins };
-            world.start(id, formation);
+            world.add(id, if id < founders { Formation::First } else { Formation::Joins });
         }
         world
+    }
+
+    /// Starts a node with an empty disk.
+    pub(super) fn add(&mut self, id: u64, formation: Formation) {
+        let node = Node {
+            quorum: None,
+            disk: Disk::new(),
+            requests: VecDeque::new(),
+            life: 0,
+            offset: 0,
+            speed: 1_000,
+            timer: None,
+            formed: false,
+            failed: false,
+        };
+        self.nodes.insert(id, node);
+        self.start(id, formation);
     }
 
     pub(super) fn draw(&mut self, below: u64) -> u64 {
@@ -242,6 +246,16 @@ impl<F: Faults> World<F> {
         let begun = quorum.change_voters(now, &wanted, &mut out).is_ok();
         self.perform(id, out);
         begun
+    }
+
+    /// Gives a node the claim of a master. Returns true if the node confirms the vote.
+    pub(super) fn claim_vote(&mut self, id: u64, claim: &VoteClaim) -> bool {
+        let now = self.clock(id);
+        let mut out = Vec::new();
+        let quorum = self.nodes.get_mut(&id).and_then(|node| node.quorum.as_mut());
+        let votes = quorum.is_some_and(|quorum| quorum.claim_vote(now, claim, &mut out).is_ok());
+        self.perform(id, out);
+        votes
     }
 
     fn perform(&mut self, id: u64, out: Vec<QuorumEffect>) {

@@ -8,6 +8,7 @@ use gear_core::control::ClusterStatus;
 use crate::cluster::api::Api;
 use crate::cluster::api::types::{Ready, Version, Whoami};
 use crate::cluster::security::{Principal, Role};
+use crate::cluster::server::Cluster;
 use crate::cluster::version::VERSION;
 
 pub(crate) const TAG: &str = "node";
@@ -19,7 +20,7 @@ pub(crate) async fn health() -> Json<Version> {
 }
 
 /// Tells whether the node is ready: its cluster is formed, and the leader of the masters can give
-/// work to the node.
+/// work to the node. A node that `--voters` names also has to vote.
 #[utoipa::path(get, path = "/ready", tag = TAG, responses(
     (status = 200, body = Ready), (status = 503, body = Ready)))]
 pub(crate) async fn ready(State(api): State<Api>) -> (StatusCode, Json<Ready>) {
@@ -37,7 +38,10 @@ pub(crate) async fn ready(State(api): State<Api>) -> (StatusCode, Json<Ready>) {
             not("the leader of the masters has not heard from the worker of this node yet")
         }
         Ok(status) if status.leader.is_some() => {
-            (StatusCode::OK, Json(Ready { ready: true, reason: String::new() }))
+            match api.backend().running_node().and_then(Cluster::missing_vote) {
+                Some(why) => not(&why),
+                None => (StatusCode::OK, Json(Ready { ready: true, reason: String::new() })),
+            }
         }
         Ok(_) => not("the masters have no leader: a majority of them cannot be reached"),
         // A node that does not take part in its cluster yet says what it waits for.

@@ -42,12 +42,13 @@ fn current(all: &[AppStatus]) -> BTreeSet<u64> {
 async fn scrape_within(api: &Api, most: Duration) -> Scrape {
     let backend = api.backend();
     let here = backend.here().node;
-    let (mut cluster, mut apps, mut wanted) = (None, None, None);
+    let (mut cluster, mut apps, mut wanted, mut health) = (None, None, None, None);
     let asking = async {
         cluster = api.cluster().await.ok();
         if cluster.as_ref().is_some_and(|it| it.leader == Some(here)) {
             apps = api.apps().await.ok();
             wanted = api.autoscaling().await.ok();
+            health = api.health().await.ok();
         }
     };
     // A late answer does not take the earlier ones with it.
@@ -58,6 +59,7 @@ async fn scrape_within(api: &Api, most: Duration) -> Scrape {
         let current = current(&all);
         summaries = undated_summaries(api, &all).await;
         summaries.retain(|it| current.contains(&it.app));
+        health.inspect(|health| api.0.metrics.count_moves(health, &summaries));
     }
     Scrape {
         cluster,

@@ -204,7 +204,19 @@ pub(crate) fn is_forgotten(node: &KnownNode, status: &ClusterStatus) -> bool {
     node.suspected && !is_known && !status.stale
 }
 
+/// True if the cluster does not miss a silent node: it does not vote, and was drained before it
+/// stopped, or the masters have forgotten it.
+pub(crate) fn has_left(node: NodeId, status: &ClusterStatus) -> bool {
+    let is_missed = status.workers.get(&node).map_or(status.stale, |worker| !worker.drains);
+    !status.voters.contains_key(&node) && !is_missed
+}
+
 impl NodeEntry {
+    /// True if it has stopped as planned: it does not vote, and was drained.
+    pub(crate) fn has_left(&self) -> bool {
+        self.suspected && !self.votes && self.worker.as_ref().is_some_and(|it| it.drains)
+    }
+
     /// The node for people.
     pub(crate) fn name(&self) -> String {
         format!("node {}", if self.listen.is_empty() { &self.node } else { &self.listen })

@@ -20,7 +20,8 @@ use crate::cluster::api::Api;
 use crate::cluster::api::http::errors::Problem;
 use crate::cluster::api::http::extract::Params;
 use crate::cluster::api::types::{
-    CheckedNode, ClusterCheckup, Echo, EchoQuery, NodeCheckup, NodeEntry, node_text,
+    CheckedNode, ClusterCheckup, Echo, EchoQuery, NodeCheckup, NodeEntry, has_left, node_number,
+    node_text,
 };
 use crate::cluster::client::ClientError;
 use crate::dashboard::activity::since_epoch;
@@ -82,7 +83,9 @@ pub(crate) async fn cluster(State(api): State<Api>) -> Json<ClusterCheckup> {
     };
     let mut silences = Vec::new();
     let mut nodes = Vec::new();
-    for NodeEntry { node, listen: address, version, .. } in entries {
+    for NodeEntry { node, listen: address, version, .. } in
+        entries.into_iter().filter(|it| !it.has_left())
+    {
         let unknown = || Err(Silence::Down("its gossip has not arrived".into()));
         let answer = answers.remove(&node).unwrap_or_else(unknown);
         let error = answer.as_ref().err().map(ToString::to_string);
@@ -90,7 +93,7 @@ pub(crate) async fn cluster(State(api): State<Api>) -> Json<ClusterCheckup> {
         let mut checkup = answer.ok();
         if let Some(checkup) = &mut checkup {
             // Gossip still names a node for an hour after the masters have forgotten it.
-            checkup.peers.retain(|peer| !is_forgotten(&peer.node, peer.suspected, &status));
+            checkup.peers.retain(|peer| !is_gone(&peer.node, peer.suspected, &status));
         }
         nodes.push(CheckedNode { node, address, version, checkup, error });
     }
@@ -99,10 +102,9 @@ pub(crate) async fn cluster(State(api): State<Api>) -> Json<ClusterCheckup> {
     Json(ClusterCheckup { nodes, findings })
 }
 
-fn is_forgotten(node: &str, suspected: bool, status: &Result<ClusterStatus, String>) -> bool {
-    let Ok(status) = status else { return false };
-    let mut members = status.voters.keys().chain(status.workers.keys());
-    suspected && !members.any(|it| node_text(*it) == node)
+fn is_gone(node: &str, suspected: bool, status: &Result<ClusterStatus, String>) -> bool {
+    suspected
+        && status.as_ref().is_ok_and(|it| node_number(node).is_some_and(|node| has_left(node, it)))
 }
 
 /// What the leader of the masters knows, or why it does not answer.

@@ -1,0 +1,121 @@
+//! Apps and voters that are declared, as a deployment pipeline or Kubernetes does it.
+
+use std::fs;
+use std::path::Path;
+
+use gear_tests::cluster::Cluster;
+use gear_tests::process::{Ended, Room};
+use gear_tests::{rest, words};
+
+const NODE: &str = env!("CARGO_BIN_EXE_node_program");
+const HOSTILE: &str = env!("CARGO_BIN_EXE_job_hostile");
+const APP: &str = "words";
+
+fn run(cluster: &Cluster, command: &str, more: &[&str]) -> Ended {
+    let at = cluster.serves(0).to_string();
+    Room::new(NODE).run(&[&[command, "--cluster", &at], more].concat())
+}
+
+fn apply(cluster: &Cluster, options: &[&str], arguments: &[&str]) -> Ended {
+    let out = cluster.path("out").display().to_string();
+    let job = ["--name", APP, HOSTILE, "--", "--case", "versions", "--out", &out];
+    run(cluster, "apply", &[options, &job, arguments].concat())
+}
+
+fn says(ended: Ended, text: &str) {
+    let ended = ended.ok();
+    assert!(ended.out.contains(text), "{text}: {ended:?}");
+}
+
+fn assert_exact(out: &Path) {
+    let mut found = words::lines(out);
+    let line = |number: u64| format!("{number}\t{}", number / 10 + 1);
+    let mut expected: Vec<String> = (0..found.len() as u64).map(line).collect();
+    found.sort_unstable();
+    expected.sort_unstable();
+    assert!(!found.is_empty() && found == expected, "{found:?}");
+}
+
+#[test]
+fn apply_does_what_is_needed_and_each_record_counts_once() {
+    let cluster = Cluster::start(NODE, 1, 1);
+    let one = ["--parallelism", "1"];
+    says(apply(&cluster, &["--dry-run"], &one), "would be submitted");
+    run(&cluster, "app", &[APP]).refused(&[APP]);
+    says(apply(&cluster, &[], &one), "is being submitted, as app 1");
+    says(apply(&cluster, &[], &one), "is unchanged: app 1");
+    says(apply(&cluster, &["--dry-run"], &["--parallelism", "2"]), "would be scaled");
+    says(apply(&cluster, &[], &["--parallelism", "2"]), "~ tasks: 1 -> 2");
+    says(apply(&cluster, &[], &[]), "is unchanged");
+
+    apply(&cluster, &[], &["--defect", "state"]).refused(&["`count`", "--drop-state"]);
+    apply(&cluster, &[], &["--defect", "record"]).refused(&["SIGABRT", "continues as app"]);
+    says(apply(&cluster, &[], &[]), "is unchanged");
+
+    let _ = run(&cluster, "stop", &[APP]).ok();
+    says(apply(&cluster, &[], &[]), "is being resumed from its state");
+    says(run(&cluster, "incidents", &[]), "`words` was started as app 1");
+    let _ = run(&cluster, "stop", &[APP]).ok();
+    assert_exact(&cluster.path("out"));
+}
+
+#[test]
+fn of_several_commands_at_once_one_acts_and_all_succeed() {
+    let cluster = Cluster::start(NODE, 1, 1);
+    for (interval, done) in [("300ms", "is being submitted"), ("200ms", "is being updated")] {
+        let one = || apply(&cluster, &[], &["--parallelism=1", "--epoch-interval", interval]).ok();
+        let all = std::thread::scope(|scope| {
+            [(); 3].map(|()| scope.spawn(one)).map(|it| it.join().expect("it succeeds").out)
+        });
+        let count = |text: &str| all.iter().filter(|it| it.contains(text)).count();
+        assert_eq!((count(done), count("is unchanged")), (1, 2), "{all:?}");
+    }
+    let _ = run(&cluster, "stop", &[APP]).ok();
+    assert_exact(&cluster.path("out"));
+}
+
+#[test]
+fn named_voters_lose_their_disks_one_after_the_other() {
+    let mut cluster = Cluster::new(NODE, 3);
+    let nodes = [(); 4].map(|()| cluster.add());
+    let voters = [0, 1, 2].map(|node| cluster.listens(node).to_string()).join(",");
+    cluster.set_variable("GEAR_NODE_VOTERS", &voters);
+    nodes.iter().rev().for_each(|node| cluster.start_node(*node));
+    cluster.wait_for("all are ready", |cluster| nodes.iter().all(|it| cluster.is_ready(*it)));
+    says(apply(&cluster, &[], &["--parallelism", "2"]), "is being submitted");
+
+    for node in [0, 1, 2] {
+        let (lost, _) = cluster.identity(node).expect("it belongs to the cluster");
+        cluster.kill_node(node);
+        fs::remove_dir_all(cluster.data(node)).expect("it was there");
+        cluster.start_node(node);
+        let at = cluster.serves(node);
+        cluster.wait_for("it is ready", |_| rest::get(at, "/ready").is_some());
+        let (new, _) = cluster.identity(node).expect("it belongs to the cluster");
+        let voters = run(&cluster, "voters", &["--json"]).ok().out;
+        assert!(voters.contains(&new.0.to_string()), "{voters}");
+        assert!(!voters.contains(&lost.0.to_string()), "{voters}");
+    }
+    says(apply(&cluster, &[], &[]), "is unchanged: app 1");
+    let _ = run(&cluster, "stop", &[APP]).ok();
+    assert_exact(&cluster.path("out"));
+}
+
+#[test]
+fn a_store_that_was_emptied_on_purpose_ends_its_apps_and_not_the_node() {
+    let mut cluster = Cluster::start(NODE, 1, 1);
+    says(apply(&cluster, &[], &["--parallelism", "1"]), "is being submitted");
+    cluster.wait_for_epochs(gear_core::id::AppId(1), 1);
+    assert_eq!(cluster.stop_node(0), Some(0));
+    fs::remove_dir_all(cluster.path("checkpoints")).expect("it was there");
+    fs::create_dir(cluster.path("checkpoints")).expect("there is room");
+    cluster.start_node(0);
+    cluster.wait_for("the node refuses", |cluster| cluster.has_ended(0));
+    assert!(cluster.logs().contains("--accept-empty-store"), "{}", cluster.logs());
+
+    cluster.set_options(0, &["--accept-empty-store"]);
+    cluster.start_node(0);
+    cluster.wait_for("the app is killed", |cluster| cluster.logs().contains("was killed, because"));
+    let _ = cluster.outcome(gear_core::id::AppId(1));
+    apply(&cluster, &[], &[]).refused(&["is gone", "submit the job again"]);
+}
