@@ -85,8 +85,8 @@ pub struct RuntimeOptions {
     #[arg(long, env = "GEAR_QUIET")]
     pub quiet: bool,
 
-    /// Serve a dashboard of the job while it runs, and print its address; ADDRESS is one of this
-    /// machine and a port, such as 127.0.0.1:7490
+    /// Serve a dashboard of the job while it runs, and print its address; ADDRESS is such as
+    /// 127.0.0.1:7490. With 0.0.0.0:7490, other machines can read /health, /ready and /metrics
     #[arg(long, value_name = "ADDRESS", num_args = 0..=1, require_equals = true,
           default_missing_value = "127.0.0.1:0")]
     pub dashboard: Option<SocketAddr>,

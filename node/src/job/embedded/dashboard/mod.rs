@@ -11,7 +11,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -100,12 +100,13 @@ fn date() -> u64 {
     since_epoch(SystemTime::now()) as u64
 }
 
-/// Accepts only addresses of this machine: the token would cross a network in clear text.
+/// The pages are only served over loopback: the token would cross a network in clear text.
 fn check_address(at: SocketAddr) -> io::Result<()> {
-    if at.ip().is_loopback() {
+    if at.ip().is_loopback() || at.ip().is_unspecified() {
         return Ok(());
     }
-    let reason = "other machines could reach it, and the connection is not encrypted";
+    let reason = "its pages are not encrypted, so they need 127.0.0.1. With 0.0.0.0, other \
+                  machines can also read the probes and metrics";
     Err(io::Error::new(io::ErrorKind::InvalidInput, reason))
 }
 
@@ -152,7 +153,13 @@ impl Dashboard {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(RunError::Thread)?;
         let listener = erased::block_on(&runtime, TcpListener::bind(at)).map_err(failed)?;
-        let address = listener.local_addr().map_err(failed)?;
+        let mut address = listener.local_addr().map_err(failed)?;
+        if address.ip().is_unspecified() {
+            address.set_ip(match address {
+                SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+                SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+            });
+        }
         let mut secret = [0; 16];
         getrandom::fill(&mut secret).map_err(|error| failed(io::Error::other(error)))?;
         let shared = Arc::new(ServedJob {

@@ -19,7 +19,7 @@ use super::http::{Chunks, Request, Response};
 use super::{APP, QueuedRequest, Reply, ServedJob, lock};
 use crate::dashboard::activity::quarantine::{all_lines, group_of, objects};
 use crate::dashboard::activity::{
-    AppSummary, QuarantineDropped, QuarantineReplayed, QuarantineSummary,
+    AppState, AppSummary, QuarantineDropped, QuarantineReplayed, QuarantineSummary,
 };
 use crate::dashboard::output::SinkOutput;
 use crate::dashboard::pages::{File, INDEX, POLICY};
@@ -116,7 +116,17 @@ impl Server {
             "/api/v1/version" | "/health" if request.reads() => {
                 return whole(&json!({ "version": env!("CARGO_PKG_VERSION"), "kind": "job" }));
             }
-            "/ready" if request.reads() => return whole(&json!({ "ready": true })),
+            "/ready" if request.reads() => {
+                let ready = self.changes.borrow().state == AppState::Running;
+                let status = if ready { 200 } else { 503 };
+                let (kind, body) = ("application/json".into(), json!({ "ready": ready }));
+                let body = body.to_string().into_bytes().into();
+                return Ok(Answer::Whole(Response::new(
+                    status,
+                    vec![("content-type", kind)],
+                    body,
+                )));
+            }
             // Prometheus cannot know the token, which is another one at each start.
             "/metrics" if request.reads() => return self.metrics(),
             _ => {}

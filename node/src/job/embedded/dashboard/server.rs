@@ -2,6 +2,7 @@
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt as _;
@@ -11,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::http::Request;
-use super::rest::{BAD_REQUEST, Server};
+use super::rest::{BAD_REQUEST, NOT_FOUND, Server};
 use crate::dashboard::connections::{Connection, Connections};
 use crate::job::drivers::erased;
 
@@ -63,6 +64,11 @@ async fn connection(stream: TcpStream, place: Connection, server: Server) {
     }
 }
 
+/// Other machines get only what needs no token.
+pub(super) fn may_ask(client: IpAddr, path: &str) -> bool {
+    client.to_canonical().is_loopback() || ["/health", "/ready", "/metrics"].contains(&path)
+}
+
 /// Reads a request, and answers it.
 async fn exchange(mut stream: TcpStream, place: &Connection, server: Server) {
     let mut changes = server.changes.clone();
@@ -72,6 +78,11 @@ async fn exchange(mut stream: TcpStream, place: &Connection, server: Server) {
         () = ended(&mut changes) => return,
     };
     let answered = match read {
+        Ok(Ok(request)) if !stream.peer_addr().is_ok_and(|it| may_ask(it.ip(), &request.path)) => {
+            let what = "other machines can only read /health, /ready and /metrics: forward the \
+                        port with `ssh -L` or `kubectl port-forward`";
+            NOT_FOUND.because(what).send(&mut stream).await
+        }
         Ok(Ok(request)) => {
             let _busy = server.has_token(&request).then(|| place.keep());
             server.answer(&request, &mut stream).await

@@ -230,7 +230,18 @@ fn silent_connections_keep_out_no_request_and_end_no_events() {
 fn only_this_machine_may_reach_the_dashboard() {
     let is_accepted = |at: &str| check_address(at.parse().expect("it is an address")).is_ok();
     assert!(is_accepted("127.0.0.1:7490") && is_accepted("[::1]:0"));
-    assert!(!is_accepted("0.0.0.0:7490") && !is_accepted("192.0.2.1:80"));
+    assert!(is_accepted("0.0.0.0:7490") && !is_accepted("192.0.2.1:80"));
+    let may_ask = |client: &str, path| server::may_ask(client.parse().unwrap(), path);
+    assert!(may_ask("::ffff:127.0.0.1", "/api/v1/apps") && may_ask("192.0.2.1", "/ready"));
+    assert!(!may_ask("192.0.2.1", "/api/v1/apps") && !may_ask("192.0.2.1", "/"));
+}
+
+#[test]
+fn a_job_is_ready_only_while_its_tasks_run() {
+    let (dashboard, _folder) = start();
+    assert_eq!(ask(&dashboard, "GET /ready", "").0, 503);
+    dashboard.tell(dashboard.shared.summary(AppState::Running));
+    assert_eq!(ask(&dashboard, "GET /ready", ""), (200, r#"{"ready":true}"#.into()));
 }
 
 #[cfg(feature = "server")]
