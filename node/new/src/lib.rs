@@ -17,6 +17,8 @@ use self::origin::Origin;
 /// Cargo refuses these names, or they would clash with a dependency of the job.
 const TAKEN: &str =
     "build clap deps examples gear-node gear-sim incremental self serde super test crate";
+/// What belongs neither in a repository nor in an image.
+const IGNORED: &str = "/gear-state\n/out\n/password\n/target\n";
 /// PostgreSQL's limit for the name of a replication slot, in bytes. A job's slot has its name.
 const NAME_BYTES_MAX: usize = 63;
 
@@ -131,12 +133,14 @@ fn files(name: &str, what: &New, origin: &Origin) -> Vec<(&'static str, Vec<u8>)
         true => ("EventTime", "window.start"),
         false => ("String", "window.start.to_string()"),
     };
-    let slot = name.replace('-', "_");
+    let (slot, clone) = (name.replace('-', "_"), origin.copy_into_image());
     let value = |word: &str| match word {
         "name" => name.to_owned(),
         "rust" => env!("CARGO_PKG_RUST_VERSION").to_owned(),
         "node" => node.clone(),
         "sim" => origin.dependency("sim/gear-sim"),
+        "context" => clone.as_ref().map_or("", |_| "--build-context gear=CLONE_OF_GEAR ").into(),
+        "clone" => clone.clone().unwrap_or_default(),
         "options" => options.clone(),
         "minute_type" => minute_type.to_owned(),
         "minute" => minute.to_owned(),
@@ -162,7 +166,9 @@ fn files(name: &str, what: &New, origin: &Origin) -> Vec<(&'static str, Vec<u8>)
         ("Cargo.toml", filled(include_str!("template/Cargo.toml.in"))),
         ("src/main.rs", filled(main)),
         ("src/tests.rs", filled(tests)),
-        (".gitignore", b"/gear-state\n/out\n/password\n/target\n".to_vec()),
+        ("Dockerfile", filled(include_str!("template/Dockerfile.in"))),
+        (".gitignore", IGNORED.into()),
+        (".dockerignore", format!("/.git\n{IGNORED}").into()),
     ];
     files.extend(origin.lock_file().map(|lock| ("Cargo.lock", lock)));
     let data = source.file.into_iter().chain(sink.file);

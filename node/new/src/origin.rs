@@ -84,6 +84,20 @@ impl Origin {
         }
     }
 
+    /// The line of a Dockerfile that puts a clone where the manifest looks for it.
+    pub(super) fn copy_into_image(&self) -> Option<String> {
+        let Self::Clone(folder) = self else { return None };
+        // Docker reads the text as JSON, and then as a word of a shell.
+        let escaped = |it: char| match it {
+            '"' | '\\' => format!(r"\\\{it}"),
+            '$' | '\'' => format!(r"\\{it}"),
+            _ if it.is_control() => format!(r"\u{:04x}", u32::from(it)),
+            _ => it.into(),
+        };
+        let folder: String = folder.to_string_lossy().chars().map(escaped).collect();
+        Some(format!("COPY --from=gear [\".\", \"{folder}\"]\n"))
+    }
+
     /// The versions of libraries with which a clone is tested. Cargo removes those not needed.
     pub(super) fn lock_file(&self) -> Option<Vec<u8>> {
         let Self::Clone(folder) = self else { return None };
@@ -117,6 +131,8 @@ mod tests {
         let keys = Origin::Clone(folder.into()).dependency("node");
         let manifest: Table = format!("gear = {{ {keys} }}").parse().expect("it is TOML");
         assert_eq!(manifest["gear"]["path"].as_str(), Some(&*format!("{folder}/node")));
+        let line = Origin::Clone("/$a \"b\"\n".into()).copy_into_image().expect("it is a clone");
+        assert_eq!(line.trim_end(), r#"COPY --from=gear [".", "/\\$a \\\"b\\\"\u000a"]"#);
         assert!(Origin::named("/").is_err_and(|it| it.contains("neither a clone")));
     }
 }
