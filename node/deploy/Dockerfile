@@ -6,7 +6,7 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /gear
 COPY . .
-RUN cargo build --locked --release --package gear-node --features server --bin gear-node
+RUN cargo build --locked --release --package gear-node --features server,s3,gcs,azure --bin gear-node
 
 # The binaries of jobs run in this image too. They must be linked against this C library, or
 # statically.

@@ -18,8 +18,8 @@ fn text(file: &str) -> String {
 #[test]
 fn jobs_use_up_only_a_part_of_the_memory_whose_end_ends_the_whole_pod() {
     let manifest = "kubernetes/gear.yaml";
-    let jobs = number(manifest, "GEAR_NODE_MEMORY, value: ");
-    let pod = number(manifest, "limits: {memory: ");
+    let jobs = number(manifest, "GEAR_NODE_MEMORY, value: \"");
+    let pod = number(manifest, "limits:\n              memory: ");
     assert!(5 * jobs <= 4 * pod, "{jobs} GB for jobs of {pod} GiB");
 }
 
@@ -32,7 +32,7 @@ fn a_node_that_is_stopped_has_time_to_move_its_work() {
     assert!(number("gear-node.service", "\nTimeoutStopSec=") > drain);
 }
 
-/// A budget counts all pods, so `minAvailable` would let the voters of a larger cluster go at once.
+/// With `minAvailable`, the voters could go at once if someone adds pods to their set.
 #[test]
 fn neither_a_drain_nor_the_loss_of_a_machine_takes_two_masters() {
     let manifest = text("kubernetes/gear.yaml");
