@@ -45,12 +45,30 @@ case_folder() {
   local named=('not the same on all hosts' /mnt/local/out gear-1:7400 gear-2:7400 gear-3:7400)
   refused "${named[@]}" -- submit /mnt/local/out
   refused 'not the same on all hosts' -- submit relative
+  refused PrivateTmp -- submit /tmp/out
+  refused ProtectHome -- submit /home/out
   [ "$(gear-node apps --all --json)" = '[]' ] || fail "an app has started"
   runs_everywhere
   refused "${named[@]}" -- gear-node update it bin/job -- --parallelism 3 --out /mnt/local/out
   began=$SECONDS
   commits 20
   [ -z "$(find /mnt -name '.gear-probe-*')" ] || fail "test files are left"
+  check_output
+}
+
+case_service() {
+  local host
+  runs_everywhere
+  for host in "${HOSTS[@]}"; do
+    login "$host" systemctl restart gear-node
+    began=$SECONDS
+    within 30 "three nodes work" all_work
+    commits 60
+  done
+  login gear-1 systemctl kill --signal KILL gear-node
+  began=$SECONDS
+  commits 60
+  within 120 "the work has spread again" has_tasks_on "${HOSTS[@]}"
   check_output
 }
 

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Three hosts, gear-1 to gear-3, on a bridge without a way out. They are set up as the page about
-# production says: with `gear-node setup` and the installer, certificates, and S3. Commands run beside
+# production says: with `gear-node setup`, the installer and systemd, certificates, and S3. Commands run beside
 # the bridge, and so does the store. The folder of the case is /mnt on all of them.
 
 HOSTS=(gear-1 gear-2 gear-3)
@@ -93,22 +93,24 @@ make_network() {
   mount --bind hosts /etc/hosts
 }
 
-# boot HOST: gives a host folders of its own, installs its node, and starts it as its unit says.
+# boot HOST: starts systemd on a disk of its own, in the network of the host. Only /mnt/local is not shared below /mnt.
 boot() {
-  local host=$1 own=/mnt/own/$1 folder
-  hostname "$host"
-  mkdir -p "$own"/{etc,usr/local/bin,var/lib/gear,tmp,mnt/local}
-  cp -rL /etc/{hosts,passwd,group,nsswitch.conf,login.defs,ld.so.cache} "$own/etc"
-  install -D -m 644 {,"$own"}/etc/ssl/certs/ca-certificates.crt
-  chmod 1777 "$own/tmp" "$own/mnt/local"
-  for folder in etc usr/local/bin var/lib tmp mnt/local; do mount --bind "$own/$folder" "/$folder"; done
-  "machines/$host/install"
-  chown gear:gear /var/lib/gear
-  cd /var/lib/gear || exit
-  # shellcheck disable=SC2046
-  exec setpriv --reuid gear --regid gear --clear-groups env $(cat /etc/gear/environment) GEAR_NODE_CGROUPS=off \
-    $(sed -n 's/^ExecStart=//p' /etc/systemd/system/gear-node.service)
+  local host=$1 own=/run/disks/$1
+  mkdir -p "$own"/{changes,work,root} "/mnt/own/$host" "/sys/fs/cgroup/$host"
+  echo $BASHPID >"/sys/fs/cgroup/$host/cgroup.procs"
+  mount -t overlay -o "lowerdir=$debian,upperdir=$own/changes,workdir=$own/work" overlay "$own/root"
+  exec systemd-nspawn --quiet --boot --directory "$own/root" --machine "$host" --register=no --keep-unit --console=pipe \
+    --link-journal=no --resolv-conf=off --timezone=off --network-namespace-path "/run/netns/$host" \
+    --bind /mnt --bind "/mnt/own/$host:/mnt/local" --bind-ro /etc/hosts -- systemd.journald.forward_to_console=1
 }
+
+# login HOST COMMAND...: runs a command as root on a host.
+login() {
+  local init
+  init=$(head -n 1 "/sys/fs/cgroup/$1/payload/init.scope/cgroup.procs") &&
+    nsenter --target "$init" --all env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin "${@:2}"
+}
+has_booted() { login "$1" systemctl is-active --quiet multi-user.target; } 2>/dev/null
 
 is_well() { gear-node doctor >doctor.log 2>&1 && [ "$(grep -c '2/2.*2/2.*2/2.*2/2' doctor.log)" = 3 ]; }
 # doctor_finds PATTERN...: the doctor reports an error, and prints all of this. Nodes keep a check-up for 2 s.
@@ -127,21 +129,22 @@ start_cluster() {
   cd /mnt || exit
   PATH=/mnt/bin:$PATH
   mkdir local
-  # The hosts have no systemd: `boot` starts the node.
-  ln -s /bin/true bin/systemctl
+  mount -t cgroup2 cgroup2 /sys/fs/cgroup
   make_network
   touch refused
   python3 s3.py 10.77.0.100 $STORE_PORT >s3.log 2>&1 &
   printf '%s\n' "AWS_ENDPOINT_URL=http://store:$STORE_PORT" AWS_ALLOW_HTTP=true \
     AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=test >store.env
   gear-node setup "${HOSTS[@]}" --checkpoints s3://gear/checkpoints --environment store.env \
-    --output /mnt/results --job-ports $JOB_PORTS >setup.log
+    --output /mnt/results --output /mnt/local --job-ports $JOB_PORTS >setup.log
   # shellcheck source=/dev/null
   source gear-certs/client.env
   began=$SECONDS
   within 20 "the store listens" grep -q listens s3.log
+  for host in "${HOSTS[@]}"; do boot "$host" >"$host.log" 2>&1 & done
   for host in "${HOSTS[@]}"; do
-    on "$host" unshare --mount --uts bash -euc "$(declare -f boot); boot $host" >"$host.log" 2>&1 &
+    within 60 "$host has booted" has_booted "$host"
+    login "$host" "/mnt/machines/$host/install"
   done
   within 60 "three nodes work" all_work
   within 60 "the doctor finds nothing" is_well

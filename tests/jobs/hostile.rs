@@ -277,7 +277,8 @@ fn version(app: &mut App<Options>, defect: Option<Defect>, out: String) {
             Some(Defect::Refusal) => Err("this version takes nothing"),
             _ => Ok(*counted),
         })
-        .sink("out", files::sink::<(u64, u64)>(out, pair));
+        // Each epoch closes its files, so their times show the pauses of the job.
+        .sink("out", files::sink::<(u64, u64)>(out, pair).roll_bytes(1));
 }
 
 /// One call lasts until the file `end` exists, or else longer than a silent process may live.
