@@ -27,11 +27,12 @@ pub const OUTAGE_MAX: Duration = Duration::from_secs(3 * 24 * 3_600);
 pub const FIRST_OUTAGE_MAX: Duration = Duration::from_secs(600);
 /// After this many failures of a region in a row, the executor of the failed task is replaced,
 /// because something may be wrong with its node. The first try on the same executor is cheaper.
-/// This happens again after each doubling of the failures, once for all regions. The masters count
-/// each replacement, too, so there must be much fewer of them than [`RESTARTS_MAX`].
-const FAILURES_BEFORE_MOVE: u32 = 2;
+/// This happens once for all regions. The masters count each replacement, too, so there must be
+/// much fewer of them than [`RESTARTS_MAX`]. They are over a second apart, or the masters would
+/// count two as one, and return from a failing version only after minutes.
+const FAILURES_BEFORE_MOVE: [u32; 4] = [2, 5, 8, TASK_RETRIES_MAX];
 const _: () = assert!(
-    TASK_RETRIES_MAX.ilog2() <= RESTARTS_MAX / 4,
+    FAILURES_BEFORE_MOVE.len() as u32 <= RESTARTS_MAX / 4,
     "the app fails with the reason of the task, and not because of its executors"
 );
 /// The time after which earlier failures of a region were forgotten.
@@ -224,9 +225,7 @@ impl LastMove {
         if reached.is_progress_since(self.reached) {
             self.failures = 0;
         }
-        let moves = (FAILURES_BEFORE_MOVE..=TASK_RETRIES_MAX).contains(&failures)
-            && failures.is_power_of_two()
-            && failures > self.failures;
+        let moves = FAILURES_BEFORE_MOVE.contains(&failures) && failures > self.failures;
         if moves {
             *self = Self { failures, reached };
         }
@@ -382,6 +381,14 @@ mod tests {
             region.fail(next);
             let failures = if is_progress { 1 } else { TASK_RETRIES_MAX + 1 };
             assert_eq!(region.failures(), failures, "{next:?}");
+        }
+    }
+
+    #[test]
+    fn the_masters_count_each_replacement_of_an_executor() {
+        for pair in FAILURES_BEFORE_MOVE.windows(2) {
+            let between: Duration = (pair[0]..pair[1]).map(wait_after).sum();
+            assert!(between > crate::master::duties::FAILURES_TOGETHER, "{pair:?}");
         }
     }
 }
