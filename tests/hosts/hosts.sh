@@ -101,7 +101,7 @@ boot() {
   mount -t overlay -o "lowerdir=$debian,upperdir=$own/changes,workdir=$own/work" overlay "$own/root"
   exec systemd-nspawn --quiet --boot --directory "$own/root" --machine "$host" --register=no --keep-unit --console=pipe \
     --link-journal=no --resolv-conf=off --timezone=off --network-namespace-path "/run/netns/$host" \
-    --bind /mnt --bind "/mnt/own/$host:/mnt/local" --bind-ro /etc/hosts -- systemd.journald.forward_to_console=1
+    --bind /mnt --bind "/mnt/own/$host:/mnt/local" --bind-ro /etc/hosts
 }
 
 # login HOST COMMAND...: runs a command as root on a host.
@@ -141,10 +141,11 @@ start_cluster() {
   source gear-certs/client.env
   began=$SECONDS
   within 20 "the store listens" grep -q listens s3.log
-  for host in "${HOSTS[@]}"; do boot "$host" >"$host.log" 2>&1 & done
+  for host in "${HOSTS[@]}"; do boot "$host" >"$host-boot.log" 2>&1 & done
   for host in "${HOSTS[@]}"; do
     within 60 "$host has booted" has_booted "$host"
     login "$host" "/mnt/machines/$host/install"
+    login "$host" journalctl --follow --lines all --unit gear-node --output cat >"$host.log" &
   done
   within 60 "three nodes work" all_work
   within 60 "the doctor finds nothing" is_well

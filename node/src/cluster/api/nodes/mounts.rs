@@ -22,7 +22,7 @@ fn setting(mounts: &str, folder: &Path) -> Option<&'static str> {
     if source.contains("/systemd-private-") {
         Some("PrivateTmp")
     } else {
-        source.contains("/systemd/inaccessible/").then_some("ProtectHome or InaccessiblePaths")
+        source.ends_with("/inaccessible/dir").then_some("ProtectHome or InaccessiblePaths")
     }
 }
 
