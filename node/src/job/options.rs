@@ -295,9 +295,9 @@ pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
     let (number, unit) = text.split_at(number_end);
     let shift = match unit.to_ascii_uppercase().as_str() {
         "" | "B" => 0,
-        "K" | "KIB" => 10,
-        "M" | "MIB" => 20,
-        "G" | "GIB" => 30,
+        "K" | "KI" | "KIB" => 10,
+        "M" | "MI" | "MIB" => 20,
+        "G" | "GI" | "GIB" => 30,
         _ => return Err(no_bytes(text)),
     };
     let number: u64 = number.parse().map_err(|_| no_bytes(text))?;
@@ -344,6 +344,7 @@ mod tests {
         assert!(parse_duration("soon").is_err());
         assert_eq!(parse_bytes("512M"), Ok(512 << 20));
         assert_eq!(parse_bytes("4g"), Ok(4 << 30));
+        assert_eq!(parse_bytes("6Gi"), Ok(6 << 30), "as Kubernetes writes it");
         assert!(parse_bytes("4x").is_err());
         assert_eq!(parse_tasks("count=8"), Ok(("count".into(), 8)));
         for bad in ["count", "=8", "count=", "count=0", "count=-1", "count=many"] {

@@ -41,6 +41,8 @@ fn apply_does_what_is_needed_and_each_record_counts_once() {
     let cluster = Cluster::start(NODE, 1, 1);
     let one = ["--parallelism", "1"];
     says(apply(&cluster, &["--dry-run"], &one), "would be submitted");
+    apply(&cluster, &["--dry-run", "--memory=100G"], &one).refused(&["would not run"]);
+    apply(&cluster, &["--dry-run", "--from=nothing"], &one).refused(&["`nothing`"]);
     run(&cluster, "app", &[APP]).refused(&[APP]);
     says(apply(&cluster, &[], &one), "is being submitted, as app 1");
     says(apply(&cluster, &[], &one), "is unchanged: app 1");
@@ -54,7 +56,43 @@ fn apply_does_what_is_needed_and_each_record_counts_once() {
 
     let _ = run(&cluster, "stop", &[APP]).ok();
     says(apply(&cluster, &[], &[]), "is being resumed from its state");
+    let _ = run(&cluster, "stop", &[APP]).ok();
+    // Its first epoch may commit before the first record.
+    apply(&cluster, &[], &["--defect", "record"]).refused(&["SIGABRT"]);
+    let _ = apply(&cluster, &[], &[]).ok();
     says(run(&cluster, "incidents", &[]), "`words` was started as app 1");
+    let _ = run(&cluster, "stop", &[APP]).ok();
+    assert_exact(&cluster.path("out"));
+}
+
+#[test]
+fn an_app_that_has_finished_needs_no_other_size() {
+    let cluster = Cluster::start(NODE, 1, 1);
+    let out = cluster.path("out").display().to_string();
+    let job = ["--wait", HOSTILE, "--", "--case=bad", "--count=10", "--out", &out, "--parallelism"];
+    for (tasks, done) in [("1", "is being submitted"), ("2", "is unchanged")] {
+        says(run(&cluster, "apply", &[&job[..], &[tasks]].concat()), done);
+    }
+}
+
+#[test]
+fn after_the_masters_have_lost_their_data_only_the_newest_state_counts() {
+    let mut cluster = Cluster::start(NODE, 1, 1);
+    let _ = apply(&cluster, &[], &[]).ok();
+    let mut options: &[&str] = &[];
+    for (folder, name, from) in
+        [("job-words.1", "a", &["--from=a"]), ("job-words.2", "b", &["--from=b"])]
+    {
+        let _ = run(&cluster, "stop", &[APP]).ok();
+        cluster.kill_node(0);
+        fs::remove_dir_all(cluster.data(0)).expect("it was there");
+        cluster.start_node(0);
+        cluster.wait_for("it is ready", |cluster| cluster.is_ready(0));
+        apply(&cluster, options, &[]).refused(&[&format!("gear-node savepoint {folder} NAME")]);
+        let _ = run(&cluster, "savepoint", &[folder, name]).ok();
+        options = from;
+        let _ = apply(&cluster, options, &[]).ok();
+    }
     let _ = run(&cluster, "stop", &[APP]).ok();
     assert_exact(&cluster.path("out"));
 }

@@ -10,7 +10,9 @@ use super::output::Output;
 use super::submit::{self, Submit, with_path};
 use super::{CliError, CliResult, versions};
 use crate::cluster::api::Code;
-use crate::cluster::api::types::{Applied, ApplyAction, ApplyRequest, Submitted};
+use crate::cluster::api::types::{
+    AppState, AppSummary, Applied, ApplyAction, ApplyRequest, HaltCause, Submitted,
+};
 use crate::cluster::client::{Client, ClientError};
 
 /// How long the command waits for a leader, and for another change of the app. Such a change reads
@@ -18,6 +20,11 @@ use crate::cluster::client::{Client, ClientError};
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Time between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a new version is watched after its first epoch. Nodes report once a second.
+const WATCH: Duration = Duration::from_secs(3);
+/// The same if it has failed meanwhile. A version recovers sooner from the loss of a node.
+const RECOVERY_MAX: Duration = Duration::from_secs(20);
 
 /// An app as it is to be.
 #[derive(Args, Debug)]
@@ -51,6 +58,9 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
     let is_new = applied.action != ApplyAction::Nothing;
     let may_refuse_more = is_new && applied.action != ApplyAction::Scale;
     let (_, started) = versions::first_epoch(client, &applied.app, may_refuse_more).await?;
+    if is_new {
+        watch(client, &applied.app).await?;
+    }
     let end = match what.app.wait {
         true => Some(submit::ended(client, applied.app.app).await?),
         false => None,
@@ -63,6 +73,25 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
     };
     // A program reads one value.
     if out.json { show(Output::new(&mut std::io::sink(), false)) } else { show(out) }
+}
+
+/// Fails if a new version keeps failing right after its first epoch, which may have had no record.
+async fn watch(client: &Client, Submitted { app, name, .. }: &Submitted) -> CliResult {
+    let began = Instant::now();
+    let fails = |it: &AppSummary| {
+        it.state == AppState::Failed || it.halt.is_some_and(|it| it.cause == HaltCause::Failure)
+    };
+    let is_decided = |all: &Vec<AppSummary>| {
+        let version = all.iter().find(|it| it.app == *app).filter(|it| !it.state.has_ended());
+        version.is_none_or(|it| began.elapsed() >= if fails(it) { RECOVERY_MAX } else { WATCH })
+    };
+    let all = apps::look_until(client, "/api/v1/apps", is_decided).await?;
+    let Some(version) = all.iter().find(|it| it.app == *app && fails(it)) else { return Ok(()) };
+    Err(CliError::Failed(format!(
+        "app {app} has committed an epoch, but keeps failing since: {}; apply a corrected version \
+         of `{name}`, or the one before",
+        version.reason
+    )))
 }
 
 /// Sends the declaration until the cluster has decided about it.

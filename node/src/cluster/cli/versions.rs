@@ -380,7 +380,7 @@ fn delay(name: &str, new: u64, all: &[VersionInfo]) -> String {
         text.push_str(&format!(": {}", version.reason));
     }
     text + &match other_version(new, all) {
-        None if all.len() == 1 => String::new(),
+        None if !all.iter().any(|it| it.worked) => String::new(),
         None => format!("; `gear-node rollback {new}` returns to the version before"),
         Some(old) if matches!(old.state, AppState::Stopping | AppState::Killing) => {
             format!("; app {} has to end first", old.app)
@@ -402,7 +402,7 @@ fn failure(name: &str, version: &VersionInfo, all: &[VersionInfo]) -> String {
     // If the new version has failed before it began, the old one runs on.
     text + &match other_version(app, all) {
         Some(now) => format!("; `{name}` continues as app {}", now.app),
-        None if all.len() == 1 => String::new(),
+        None if !all.iter().any(|it| it.worked) => String::new(),
         None => format!(
             "; `{name}` does not run now: `gear-node restart {app}` tries this version again, and \
              `gear-node rollback {app}` returns to the one before"
@@ -456,7 +456,8 @@ mod tests {
     use crate::cluster::api::types::QuarantinedObject;
 
     fn version(app: u64, state: AppState, reason: &str) -> VersionInfo {
-        VersionInfo { app, state, reason: reason.into(), ..VersionInfo::default() }
+        let worked = app == 1;
+        VersionInfo { app, state, reason: reason.into(), worked, ..VersionInfo::default() }
     }
 
     #[test]
@@ -468,6 +469,8 @@ mod tests {
         let nothing_runs = text(AppState::Stopped);
         assert!(nothing_runs.starts_with(&format!("{begin}does not run now")), "{nothing_runs}");
         assert!(nothing_runs.contains("`gear-node rollback 3`"), "{nothing_runs}");
+        let never = failure("words", &failed, &[version(2, AppState::Failed, ""), failed.clone()]);
+        assert!(!never.contains("rollback"), "no version has worked: {never}");
     }
 
     #[test]

@@ -55,8 +55,9 @@ pub enum DescribeError {
     },
     /// Its output is not a description.
     #[error(
-        "the binary is not a Gear job, or its version of Gear does not fit this node ({reason}): \
-         build it with the library gear-node of the cluster's version, and call gear_node::main"
+        "the binary has not described its job ({reason}). If it has crashed, run it with \
+         `--explain` to see where. If it is not a Gear job or has another version of Gear, build \
+         it with the library gear-node of the cluster's version, and call gear_node::main"
     )]
     NoJob {
         /// What was wrong.

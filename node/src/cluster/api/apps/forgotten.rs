@@ -164,21 +164,25 @@ async fn numbers_after(api: &Api, begin: &str) -> Result<Vec<u64>, Problem> {
 }
 
 /// The state of a declared app that the masters do not know. Its folder has its name, so it does
-/// not start over in silence when they have forgotten it, or have lost their data.
+/// not start over in silence when they have forgotten it, or have lost their data. Only a savepoint
+/// of its last folder replaces that state: an older `from` may still be in the declaration.
 pub(crate) async fn declared_state(
     api: &Api,
     name: &str,
-    has_savepoint: bool,
+    from: Option<&str>,
 ) -> Result<StateFolder, Problem> {
     let begin = format!("{NAMED}{name}.");
     let last = numbers_after(api, &begin).await?.into_iter().max().unwrap_or_default();
     let next = StateFolder::Named(format!("{begin}{}", last.saturating_add(1)));
-    match ended(api, &format!("{begin}{last}")).await {
-        Ok(before) => Ok(StateFolder::Of(Box::new(before))),
-        Err(it) if it.code == Code::NotFound || it.code == Code::Refused && has_savepoint => {
-            Ok(next)
+    let folder = format!("{begin}{last}");
+    match (ended(api, &folder).await, from) {
+        (Ok(before), _) => Ok(StateFolder::Of(Box::new(before))),
+        (Err(problem), _) if problem.code == Code::NotFound => Ok(next),
+        (Err(problem), Some(from)) if problem.code == Code::Refused => {
+            let from = savepoints::find_savepoint(api.backend(), from).await.unwrap_or_default();
+            if from.starts_with(&format!("{folder}/")) { Ok(next) } else { Err(problem) }
         }
-        Err(problem) => Err(problem),
+        (Err(problem), _) => Err(problem),
     }
 }
 

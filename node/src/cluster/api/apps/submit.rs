@@ -134,13 +134,22 @@ pub(crate) async fn describe(
     Ok((spec(request, digest, &description, &api.cluster().await?)?, description))
 }
 
-/// Submits a job.
-pub(crate) async fn start(
+/// An app that is about to be submitted.
+struct Submission {
+    digest: Digest,
+    spec: AppSpec,
+    description: Arc<Description>,
+    /// What the user should know.
+    note: String,
+    /// Why the job cannot write its output.
+    obstacle: Option<String>,
+}
+
+async fn prepare(
     api: &Api,
-    id: Option<RequestId>,
     mut request: SubmitRequest,
     state: StateFolder,
-) -> Result<Submitted, Problem> {
+) -> Result<Submission, Problem> {
     let digest: Digest = request.binary.parse()?;
     check(&request)?;
     let mut note = String::new();
@@ -150,7 +159,6 @@ pub(crate) async fn start(
         request.from = Some(from);
     }
     let (mut spec, description) = describe(api, &request).await?;
-    let name = spec.name.clone();
     let is_new = !matches!(state, StateFolder::Of(_)) && spec.from.is_none();
     match state {
         StateFolder::ByNumber => {}
@@ -163,6 +171,38 @@ pub(crate) async fn start(
     } else {
         None
     };
+    Ok(Submission { digest, spec, description, note, obstacle })
+}
+
+/// Checks a submission as far as that changes nothing. The app of the answer has the number 0.
+pub(crate) async fn preview(
+    api: &Api,
+    request: SubmitRequest,
+    state: StateFolder,
+) -> Result<Submitted, Problem> {
+    let Submission { spec, description, note, obstacle, .. } = prepare(api, request, state).await?;
+    let fits =
+        |it: &WorkerStatus| may_run_on(&spec, it) && it.capacity.memory >= spec.executor.memory;
+    let too_large = (!api.cluster().await?.workers.values().any(fits)).then(|| {
+        let needs = "the labels, slots and memory of one executor";
+        format!("`{}` would not run, because no node has {needs}: see `gear-node nodes`", spec.name)
+    });
+    match obstacle.or(too_large) {
+        Some(obstacle) => Err(Problem::new(Code::Refused, obstacle)),
+        None => Ok(Submitted { note, ..submitted(0, &spec.name, &description) }),
+    }
+}
+
+/// Submits a job.
+pub(crate) async fn start(
+    api: &Api,
+    id: Option<RequestId>,
+    request: SubmitRequest,
+    state: StateFolder,
+) -> Result<Submitted, Problem> {
+    let Submission { digest, mut spec, description, mut note, obstacle } =
+        prepare(api, request, state).await?;
+    let name = spec.name.clone();
     let reply = if let Some(obstacle) = obstacle {
         api.find_submitted(id).await.ok_or_else(|| Problem::new(Code::Refused, obstacle))?
     } else {

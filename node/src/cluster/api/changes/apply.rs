@@ -74,16 +74,17 @@ async fn start(api: &Api, request: &ApplyRequest, applied: Applied) -> Result<Ap
     let ApplyRequest { app, continues, dry_run } = request;
     let state = match continues {
         Some(before) => StateFolder::Of(Box::new(submit::ended(api, before).await?)),
-        None => declared_state(api, &applied.app.name, app.from.is_some()).await?,
+        None => declared_state(api, &applied.app.name, app.from.as_deref()).await?,
     };
     let (action, from) = match state {
         StateFolder::Of(_) => (ApplyAction::Resume, None),
         _ => (ApplyAction::Submit, app.from.clone()),
     };
-    if *dry_run {
-        return Ok(Applied { action, ..applied });
-    }
-    let app = submit::start(api, None, SubmitRequest { from, ..app.clone() }, state).await?;
+    let request = SubmitRequest { from, ..app.clone() };
+    let app = match dry_run {
+        true => submit::preview(api, request, state).await?,
+        false => submit::start(api, None, request, state).await?,
+    };
     Ok(Applied { action, app, ..applied })
 }
 
@@ -99,9 +100,9 @@ async fn replace(
     let next = declared_version(api, &request.app, &app.spec).await?;
     let Differences { lines: differences, is_update, .. } = Differences::between(&app.spec, &next);
     let action = match (&app.outcome, app.wish) {
-        (None, Wish::Run) | (Some(AppOutcome::Finished), _) if differences.is_empty() => {
-            return Ok(applied);
-        }
+        (None, Wish::Run) if differences.is_empty() => return Ok(applied),
+        // Its size means nothing any more.
+        (Some(AppOutcome::Finished), _) if !is_update => return Ok(applied),
         _ if is_busy => return Ok(Applied { action: ApplyAction::Wait, ..applied }),
         (Some(_), _) => ApplyAction::Resume,
         (None, _) if is_update => ApplyAction::Update,
