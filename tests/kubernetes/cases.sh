@@ -194,9 +194,19 @@ case_jobs() {
   says 'resumed from its state' kubectl logs job/gear-apply-orders
   says '"app":"orders"' kubectl logs --selector app=gear --tail=-1
 
+  # A job that has failed can be removed, too.
+  echo '  bad: {image: registry.example.org/orders:1, arguments: [--case=versions, --defect=record, --out=/results/bad]}' >>values.yaml
+  ! upgrade || fail "Helm has accepted a job that crashes"
+  within 180 "it has failed" says 'has failed|is failed' gear-node app bad
+  sed -i '$d' values.yaml
+  follow kubernetes 'gear-node token create' >anna.token
+  upgrade
+
   helm uninstall gear --wait
   within 60 "the pods are gone" says '^$' kubectl get pods --selector app=gear --output name
-  helm install gear node/deploy/chart --values values.yaml --wait >/dev/null
+  helm install gear node/deploy/chart --values values.yaml --wait --set voters.memory=6Gi \
+    --set-json "tokens=$(python3 -c 'import json; print(json.dumps(json.load(open("tokens.json"))["tokens"]))')" >/dev/null
+  GEAR_TOKEN=$(cat anna.token) gear-node apps
   ends_exact
 }
 

@@ -41,6 +41,7 @@ workers:
   tolerations: []
 
 # The jobs by their names. `options` are those of `gear-node apply`, and `arguments` the job's own.
+# Put a word that is only a number in quotes.
 #   orders:
 #     image: registry.example.org/orders:1
 #     program: /usr/local/bin/job
@@ -48,10 +49,16 @@ workers:
 #     arguments: [--parallelism=4]
 jobs: {}
 
+# For the pods that apply and stop the jobs, for example to keep the sidecar of a service mesh out of them.
+hooks:
+  podAnnotations: {}
+  podLabels: {}
+
 # A secret with ca.pem, gear.pem, gear.key, cluster.key and tokens.json. `jobs` also need admin.token, and
 # `podMonitor` needs viewer.token. Without it, the chart creates a secret at the first installation.
 existingSecret: ""
-# Further names for the certificate that the chart creates, such as that of an ingress.
+# Further names and IP addresses for the certificate, such as that of an ingress. They count only when the chart
+# creates the secret.
 hosts: []
 # Further tokens for that secret, as `gear-node token create` writes them: [{name: .., role: .., sha256: ..}].
 tokens: []
@@ -71,4 +78,6 @@ podAnnotations: {}
 podLabels: {}
 serviceAccountName: ""
 
+# How long a pod that is stopped may take to move its work to others.
+drainSeconds: 20
 clusterDomain: cluster.local

@@ -124,7 +124,7 @@ spec:
             # A pod does not start without its volumes, so an empty store is one whose claim was deleted.
             - {name: GEAR_NODE_ACCEPT_EMPTY_STORE, value: "true"}
             - {name: GEAR_NODE_DRAIN_TIMEOUT, value: 20s}
-            - {name: GEAR_NODE_LOG, value: json}
+            - {name: GEAR_NODE_LOG, value: "json"}
             - {name: GEAR_NODE_LOG_JOBS, value: "true"}
             - {name: GEAR_NODE_CA, value: /secrets/ca.pem}
             - {name: GEAR_NODE_CERT, value: /secrets/gear.pem}
@@ -248,7 +248,7 @@ spec:
             # A pod does not start without its volumes, so an empty store is one whose claim was deleted.
             - {name: GEAR_NODE_ACCEPT_EMPTY_STORE, value: "true"}
             - {name: GEAR_NODE_DRAIN_TIMEOUT, value: 20s}
-            - {name: GEAR_NODE_LOG, value: json}
+            - {name: GEAR_NODE_LOG, value: "json"}
             - {name: GEAR_NODE_LOG_JOBS, value: "true"}
             - {name: GEAR_NODE_CA, value: /secrets/ca.pem}
             - {name: GEAR_NODE_CERT, value: /secrets/gear.pem}

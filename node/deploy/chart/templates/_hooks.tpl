@@ -26,7 +26,8 @@ spec:
   ttlSecondsAfterFinished: 86400
   template:
     metadata:
-      annotations: {kubectl.kubernetes.io/default-container: gear-node}
+      labels: {{ toJson $.Values.hooks.podLabels }}
+      annotations: {{ toJson (merge (dict "kubectl.kubernetes.io/default-container" "gear-node") $.Values.hooks.podAnnotations) }}
     spec:
       restartPolicy: Never
       # The shell would ignore SIGTERM as the first process.
@@ -51,7 +52,12 @@ spec:
             - -euc
             - |
               await() {
-                until said=$(gear-node nodes 2>&1); do echo "waiting for the cluster: $said"; sleep 3; done
+                end=$(($(date +%s) + $1))
+                until said=$(gear-node nodes 2>&1); do
+                  echo "waiting for the cluster: $said"
+                  [ "$(date +%s)" -lt $end ] || return 1
+                  sleep 3
+                done
               }
               {{- .script | nindent 14 }}
             - sh
@@ -82,8 +88,12 @@ spec:
 {{- define "gear.stop" -}}
 for name in ${DECLARED:-}; do
   case " $* " in *" $name "*) continue ;; esac
-  await
-  running=$(gear-node apps --json)
-  case $running in *"\"name\": \"$name\""*) gear-node stop "$name" ;; esac
+  await 60 || { echo "$name cannot be stopped now: keep it in the list until the cluster runs again"; exit 1; }
+  apps=$(gear-node apps --json)
+  case $(echo "$apps" | tr -d ' \n') in
+    *"\"name\":\"$name\",\"state\":\"failed\""*) ;;
+    # An app that makes no progress cannot commit a last epoch. It resumes from the one before.
+    *"\"name\":\"$name\""*) timeout 90 gear-node stop "$name" || gear-node kill "$name" ;;
+  esac
 done
 {{- end }}

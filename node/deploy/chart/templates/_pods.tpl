@@ -43,7 +43,7 @@ metadata:
 spec:
   # When a pod is stopped, its node first moves its work to other nodes, for at most
   # GEAR_NODE_DRAIN_TIMEOUT. This must be longer.
-  terminationGracePeriodSeconds: 30
+  terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 10 }}
   # A node does not wait for programs that jobs leave behind. With this, the first process of the
   # pod does, so that they do not stay as zombies.
   shareProcessNamespace: true
@@ -83,15 +83,19 @@ spec:
         - {name: GEAR_NODE_LISTEN, value: "0.0.0.0:7400"}
         - {name: GEAR_NODE_HTTP, value: "0.0.0.0:7480"}
         - {name: GEAR_NODE_SLOTS, value: {{ quote $own.slots }}}
-        - {name: GEAR_NODE_MEMORY, value: {{ quote $own.memory }}}
+        - {name: GEAR_NODE_MEMORY, value: {{ toJson $own.memory | trimAll "\"" | quote }}}
         - {name: GEAR_NODE_CHECKPOINTS, value: {{ $.Values.checkpoints.url | default "file:///checkpoints" | quote }}}
         {{- if not (or $.Values.checkpoints.url $.Values.checkpoints.existingClaim) }}
         # A pod does not start without its volumes, so an empty store is one whose claim was deleted.
         - {name: GEAR_NODE_ACCEPT_EMPTY_STORE, value: "true"}
         {{- end }}
-        - {name: GEAR_NODE_DRAIN_TIMEOUT, value: 20s}
-        - {name: GEAR_NODE_LOG, value: json}
-        - {name: GEAR_NODE_LOG_JOBS, value: "true"}
+        - {name: GEAR_NODE_DRAIN_TIMEOUT, value: {{ int $.Values.drainSeconds }}s}
+        {{- /* Kubernetes refuses a variable that is there twice. */}}
+        {{- $defaults := dict "GEAR_NODE_LOG" "json" "GEAR_NODE_LOG_JOBS" "true" }}
+        {{- range $.Values.env }}{{ $_ := unset $defaults .name }}{{ end }}
+        {{- range $key, $value := $defaults }}
+        - {name: {{ $key }}, value: {{ quote $value }}}
+        {{- end }}
         - {name: GEAR_NODE_CA, value: /secrets/ca.pem}
         - {name: GEAR_NODE_CERT, value: /secrets/gear.pem}
         - {name: GEAR_NODE_KEY, value: /secrets/gear.key}

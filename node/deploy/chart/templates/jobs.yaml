@@ -4,7 +4,7 @@
 {{- $names = append $names $name }}
 {{- $arguments := concat (list "--name" $name) ($job.options | default list) (list "/job/program" "--") ($job.arguments | default list) }}
 {{- $hook := dict "root" $ "name" (print "apply-" $name) "when" "post-install,post-upgrade,post-rollback" "job" $job }}
-{{ include "gear.hook" (merge $hook (dict "script" "await\nexec gear-node apply \"$@\"" "arguments" $arguments)) }}
+{{ include "gear.hook" (merge $hook (dict "script" "await 900\nexec gear-node apply \"$@\"" "arguments" $arguments)) }}
 ---
 {{- end }}
 {{- end }}

@@ -6,8 +6,12 @@
   {{- $domain := printf "%s.svc.%s" .Release.Namespace .Values.clusterDomain }}
   {{- $http := print .Release.Name "-http" }}
   {{- $hosts := list "gear-node" "localhost" (printf "*.%s.%s" .Release.Name $domain) $http (printf "%s.%s" $http $domain) }}
+  {{- $addresses := list "127.0.0.1" }}
+  {{- range .Values.hosts }}
+    {{- if regexMatch "^[0-9.]+$|:" . }}{{ $addresses = append $addresses . }}{{ else }}{{ $hosts = append $hosts . }}{{ end }}
+  {{- end }}
   {{- $authority := genCA "Gear" 3650 }}
-  {{- $node := genSignedCert "gear-node" (list "127.0.0.1") (concat $hosts .Values.hosts) 3650 $authority }}
+  {{- $node := genSignedCert "gear-node" $addresses $hosts 3650 $authority }}
   {{- $_ := set $data "ca.pem" (b64enc $authority.Cert) }}
   {{- $_ := set $data "gear.pem" (b64enc $node.Cert) }}
   {{- $_ := set $data "gear.key" (b64enc $node.Key) }}
