@@ -11,20 +11,23 @@ use gear_tests::{repository_files, root};
 const DIGESTED: (u16, u64) = (15, 0x279e_0b56_a34a_4a9e);
 
 /// The version of the last release, and its constants that say since when a peer knows something.
-const RELEASED: (u16, [&str; 12]) = (
-    13,
+const RELEASED: (u16, [&str; 15]) = (
+    14,
     [
+        "AUTOSCALING",
         "GROUPS",
         "HEALTH",
         "LEAVE",
         "LSM_VERSION",
         "ORIGIN",
         "PACE",
+        "PAGES_VERSION",
         "PROGRESS",
         "RECEIPTS",
         "SCALE",
         "SNAPSHOT_VERSION",
         "SUCCESSOR",
+        "TAIL",
         "TROUBLE",
     ],
 );
