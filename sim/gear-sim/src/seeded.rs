@@ -51,6 +51,7 @@ std::thread_local! {
     static BUG: Cell<Option<Bug>> = const { Cell::new(None) };
     static BATCH_BUG: Cell<Option<connectors::BatchFault>> = const { Cell::new(None) };
     static CHOICES: Cell<Option<Choices>> = const { Cell::new(None) };
+    static REBALANCES: Cell<bool> = const { Cell::new(true) };
 }
 
 /// Gives the engine the bug that [`with`] has set for this thread, if any.
@@ -69,6 +70,9 @@ impl host::Faults for Seeded {
             // A task with little memory needs the store for most records, so it has scenarios of
             // its own, and the others stay fast.
             return large::draw().map_or(usual, |drawn| others[drawn as usize % others.len()]);
+        }
+        if place == host::Rare::RebalanceDelay && !REBALANCES.get() {
+            return others[1];
         }
         let Some(mut choices) = CHOICES.get() else { return usual };
         // Each place has its turn in half of the runs, so that one cannot hide what another shows.
@@ -125,6 +129,15 @@ pub fn with<T>(bug: Option<Bug>, run: impl FnOnce() -> T) -> T {
     }
     let _reset = Reset(BUG.replace(bug));
     run()
+}
+
+/// Runs a simulation in which the leader waits so long that it never rebalances. The app of a
+/// simulation may start before all workers are there, and a move is a roll-back without a fault.
+pub(crate) fn without_rebalancing<T>(run: impl FnOnce() -> T) -> T {
+    let before = REBALANCES.replace(false);
+    let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
+    REBALANCES.set(before);
+    result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// Runs a simulation in which the engine chooses by the seed, and counts the places at which it did

@@ -55,7 +55,8 @@ impl Rebalancing {
         change: &mut Change,
     ) {
         self.watch_workers(view);
-        let delay = F::choose(Rare::RebalanceDelay, REBALANCE_DELAY, &[seconds(1)]);
+        let delay =
+            F::choose(Rare::RebalanceDelay, REBALANCE_DELAY, &[seconds(1), seconds(1_000_000)]);
         if view.now < self.since + delay || !change.delta.apps.is_empty() {
             return;
         }

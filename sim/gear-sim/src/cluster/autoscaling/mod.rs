@@ -21,7 +21,7 @@ use super::simulation::Ending;
 use super::{FaultKind, Faults, Jobs, Output, Planned, Real, Setup, Subject, Wanted, Work};
 use crate::random::{Part, Random, mix};
 use crate::report::{Options, Report};
-use crate::seeded::Seeded;
+use crate::seeded::{Seeded, without_rebalancing};
 use crate::timed::spend;
 
 /// The scenario's name on the command line.
@@ -278,8 +278,9 @@ pub(crate) fn run(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     numbers.reports_lag = plan.reports_lag;
     let work = Autoscaled { plan, numbers, rules: Mutex::default() };
     let real = Real::<Seeded>::new(&work).with_probe_ports(true).with_watchdogs(true);
-    let mut report =
-        super::simulate_until(Ending::Within(Faults::none()), &setup, &real, &work, options);
+    let run =
+        || super::simulate_until(Ending::Within(Faults::none()), &setup, &real, &work, options);
+    let mut report = if work.plan.has_faults { run() } else { without_rebalancing(run) };
     let rules = work.rules.into_inner().unwrap_or_else(PoisonError::into_inner);
     report.fired.insert("load", 1);
     report.scenario = NAME;

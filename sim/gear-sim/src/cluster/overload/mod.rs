@@ -19,7 +19,7 @@ use super::simulation::Ending;
 use super::{AppLook, FaultKind, Faults, Jobs, Output, Planned, Real, Setup, Wanted, Work};
 use crate::random::{Part, Random};
 use crate::report::{Options, Report};
-use crate::seeded::Seeded;
+use crate::seeded::{Seeded, without_rebalancing};
 
 /// The scenario's name on the command line.
 pub const OVERLOAD_NAME: &str = "overload";
@@ -186,8 +186,9 @@ pub fn run_overload(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let work = Overload { plan, shared, rules: Mutex::default() };
     let real = Real::<Seeded>::new(&work).with_probe_ports(true).with_watchdogs(true);
     // The engine makes its usual choices: the others are right, but they take longer.
+    let ending = Ending::Within(Faults::none());
     let mut report =
-        super::simulate_until(Ending::Within(Faults::none()), &setup, &real, &work, options);
+        without_rebalancing(|| super::simulate_until(ending, &setup, &real, &work, options));
     let rules = work.rules.into_inner().unwrap_or_else(PoisonError::into_inner);
     for state in &rules.reached {
         *report.rare.entry(state).or_default() += 1;
