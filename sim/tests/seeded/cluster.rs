@@ -108,7 +108,7 @@ fn in_founding(bug: Bug, known: u64, rule: &str) {
 
 bugs! {
     Fault, in_founding;
-    announce_before_stored: AnnounceBeforeStored, 2, "founding:";
+    announce_before_stored: AnnounceBeforeStored, 7, "founding:";
     found_without_listening: FoundWithoutListening, 50, "a second cluster";
 }
 

@@ -16,7 +16,7 @@ fn in_the_engine(bug: Bug, known: u64, rule: &str) {
 
 bugs! {
     Fault, in_the_engine;
-    snapshot_before_alignment: SnapshotBeforeAlignment, 57, OUTPUT;
+    snapshot_before_alignment: SnapshotBeforeAlignment, 93, OUTPUT;
     commit_before_record: CommitBeforeRecord, 52, OUTPUT;
     forget_state_on_restore: ForgetStateOnRestore, 2, OUTPUT;
     report_before_stored: ReportBeforeStored, 1, "which is missing";
