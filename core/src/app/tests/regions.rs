@@ -362,10 +362,12 @@ fn a_task_that_keeps_failing_gets_another_executor() {
     led.hear(Input::Timeout);
     assert_eq!(led.given(comes).1, [task]);
     // If no executor comes instead, the others run the task.
-    fail(&mut led, comes);
-    led.now = led.now + RETRY_BACKOFF_MAX;
-    led.hear(Input::Timeout);
-    assert_eq!(led.given(comes).1, [task], "it moves only after a doubling of its failures");
+    for _ in 0..2 {
+        fail(&mut led, comes);
+        led.now = led.now + RETRY_BACKOFF_MAX;
+        led.hear(Input::Timeout);
+        assert_eq!(led.given(comes).1, [task], "it moves again only after its fifth failure");
+    }
     fail(&mut led, comes);
     led.now = led.now + RETRY_BACKOFF_MAX;
     led.hear(Input::Timeout);
