@@ -73,8 +73,9 @@ impl Rebalancing {
             if committed <= *uneven.committed.get_or_insert(committed) {
                 return true;
             }
-            let room = room.get_or_insert_with(|| Room::new(view, change, None));
-            let Some((process, from, to)) = best_move(view, failures, room, *id, app) else {
+            let (room, slots) =
+                room.get_or_insert_with(|| (Room::new(view, change, None), assigned_slots(view)));
+            let Some((process, from, to)) = best_move(view, failures, room, slots, *id, app) else {
                 return false;
             };
             change.note_move(process, from, to);
@@ -133,6 +134,7 @@ fn best_move(
     view: &View<'_>,
     failures: &Failures,
     room: &Room,
+    slots: &BTreeMap<NodeId, u32>,
     id: AppId,
     app: &App,
 ) -> Option<(ProcessId, NodeId, NodeId)> {
@@ -141,7 +143,6 @@ fn best_move(
         let process = ProcessId { app: id, role: Role::Executor(executor) };
         own.entry(assignment.place?.worker).or_insert((0, process)).0 += 1;
     }
-    let slots = assigned_slots(view);
     let load = |worker: &&Candidate| {
         let count = own.get(&worker.node).map_or(0, |(count, _)| *count);
         (count, slots.get(&worker.node).copied().unwrap_or_default())
