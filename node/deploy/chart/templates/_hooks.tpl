@@ -89,11 +89,7 @@ spec:
 for name in ${DECLARED:-}; do
   case " $* " in *" $name "*) continue ;; esac
   await 60 || { echo "$name cannot be stopped now: keep it in the list until the cluster runs again"; exit 1; }
-  apps=$(gear-node apps --json)
-  case $(echo "$apps" | tr -d ' \n') in
-    *"\"name\":\"$name\",\"state\":\"failed\""*) ;;
-    # An app that makes no progress cannot commit a last epoch. It resumes from the one before.
-    *"\"name\":\"$name\""*) timeout 90 gear-node stop "$name" || gear-node kill "$name" ;;
-  esac
+  # An app that makes no progress cannot commit a last epoch. It resumes from the one before.
+  timeout 90 gear-node stop --if-running "$name" || gear-node kill "$name"
 done
 {{- end }}

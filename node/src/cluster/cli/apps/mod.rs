@@ -66,6 +66,9 @@ pub(super) struct Stop {
     /// Keep the epoch at which the app stops, as a savepoint of this name
     #[arg(long, value_name = "NAME", conflicts_with = "no_wait")]
     savepoint: Option<String>,
+    /// Succeed and do nothing if the app has ended, or is not known
+    #[arg(long, conflicts_with = "savepoint")]
+    if_running: bool,
 }
 
 /// The argument of a command that only names an app.
@@ -378,10 +381,14 @@ pub(super) fn may_pass(error: &ClientError) -> bool {
 }
 
 pub(super) async fn stop(client: &Client, what: &Stop, mut out: Output<'_>) -> CliResult {
+    let all: Vec<AppSummary> = client.get("/api/v1/apps").await?;
+    let is_meant = |it: &&AppSummary| it.name == what.app || it.app.to_string() == what.app;
+    if what.if_running && all.iter().filter(is_meant).all(|it| it.state.has_ended()) {
+        return out.show(&(), || format!("`{}` does not run", what.app));
+    }
     let detail: AppDetail = client.get(&path(&what.app)).await?;
     // A name also stops the version that runs on while this one prepares, and that one takes the
     // last epoch.
-    let all: Vec<AppSummary> = client.get("/api/v1/apps").await?;
     let mut named = all.iter().filter(|it| it.name == what.app && !it.state.has_ended());
     let (app, has_ended) = match named.next() {
         Some(it) => (it.app, false),
