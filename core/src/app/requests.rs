@@ -17,6 +17,7 @@ use super::{AppMaster, Failure, Guarantee, Made, ONLY_BY_RESTART, Scaled, Stage}
 use super::{QuarantineReply, QuarantineRequest};
 use crate::checkpoint::coordinator;
 use crate::checkpoint::record::{EpochRecord, TaskKey};
+use crate::compat::SCALING_UNDER_WAY;
 use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::id::ExecutorId;
@@ -150,7 +151,7 @@ impl<F: Faults> AppMaster<F> {
         let hindrances = [
             (self.outcome().is_some() || self.stop_asked, ENDS),
             (self.autoscaler.is_some(), "the app has a range of executors, and scales itself"),
-            (self.scaling.is_under_way(), "its parallelism is being changed: try again later"),
+            (self.scaling.is_under_way(), SCALING_UNDER_WAY),
             (self.replays.is_busy(), "quarantined records are replayed: try again later"),
             // Other numbers of tasks may be what lets its tasks run.
             (is_elsewhere || !runs, ONLY_BY_RESTART),

@@ -4,13 +4,17 @@
 //! earlier `scale` or `update` is undone. The exceptions are defaults that follow from the machines
 //! or from the load: they stay, or the same declaration could change the app each time.
 
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::request::inherited;
+use super::{ChangeRequest, Versions};
+use crate::collect::CollectMap;
 use crate::compat::JobArguments;
-use crate::control::AppSpec;
+use crate::control::{AppOutcome, AppSpec, AppStatus, Wish};
+use crate::dag::Graph;
 
 /// What a user declares.
 #[derive(Clone, Debug, Default)]
@@ -24,14 +28,37 @@ pub struct Declaration {
     pub sets_memory: bool,
 }
 
+/// The next step that brings an app to its declared version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reconciliation {
+    /// The app is as declared.
+    Nothing,
+    /// Another change of the app has to end first.
+    Wait,
+    /// This request changes the app, and each line has one difference in words.
+    Change(DeclaredChange, ChangeRequest, Vec<String>),
+}
+
+/// What a declaration does to an app that exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum DeclaredChange {
+    /// The app has ended, and continues from its state.
+    Resume,
+    /// The app gets another program, or other arguments or options.
+    Update,
+    /// The app only gets other numbers of tasks or executors.
+    Scale,
+}
+
 /// In what a declared version differs from the present one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Differences {
+struct Differences {
     /// Each difference in words; empty if the app is as declared.
-    pub lines: Vec<String>,
+    lines: Vec<String>,
     /// True if more differs than the numbers of tasks and executors.
-    pub is_update: bool,
+    is_update: bool,
 }
 
 impl Declaration {
@@ -60,11 +87,56 @@ impl Declaration {
     }
 }
 
+impl Reconciliation {
+    /// Decides how `app`, one of `all` apps, becomes the version `next`. `graphs` are those of the
+    /// present and of the next job, if both are known.
+    #[must_use]
+    #[inline]
+    pub fn of(
+        app: &AppStatus,
+        all: &[AppStatus],
+        next: AppSpec,
+        graphs: Option<(&Graph, &Graph)>,
+    ) -> Self {
+        let Differences { lines, is_update } = Differences::between(&app.spec, &next);
+        // A scale in place leaves other arguments than were declared, so the graphs decide.
+        let in_place = graphs.filter(|_| !is_update && keeps_size(&app.spec, &next));
+        let tasks = in_place.map(|(old, new)| {
+            let changed = new.processors.iter().filter(|it| {
+                let before = old.find(&it.uid).and_then(|id| old.processor(id));
+                before.is_none_or(|before| before.parallelism != it.parallelism)
+            });
+            changed.map(|it| (it.uid.clone(), it.parallelism)).collect_map()
+        });
+        let is_same = lines.is_empty() || tasks.as_ref().is_some_and(|it| it.is_empty());
+        let change = match (&app.outcome, app.wish) {
+            (None, Wish::Run) if is_same => return Self::Nothing,
+            // Its size means nothing any more.
+            (Some(AppOutcome::Finished), _) if !is_update => return Self::Nothing,
+            _ if Versions::of(app, all).is_changing() => return Self::Wait,
+            (Some(_), _) => DeclaredChange::Resume,
+            (None, _) if is_update => DeclaredChange::Update,
+            (None, _) => DeclaredChange::Scale,
+        };
+        let request = match tasks.filter(|_| change == DeclaredChange::Scale) {
+            Some(tasks) => ChangeRequest::Scale { tasks, executors: None },
+            None => ChangeRequest::Declared(Box::new(next)),
+        };
+        Self::Change(change, request, lines)
+    }
+}
+
+/// True if the executors and `--parallelism` stay, which only another version can change.
+fn keeps_size(present: &AppSpec, next: &AppSpec) -> bool {
+    let size = |of: &AppSpec| (of.executors, JobArguments::parse(&of.arguments).parallelism());
+    let present = inherited(present);
+    present.range().is_none() && next.range().is_none() && size(&present) == size(next)
+}
+
 impl Differences {
     /// Compares the present version with the next one. Consents such as `--drop-state` do not
     /// count, because they only allow a change.
-    #[must_use]
-    pub fn between(present: &AppSpec, next: &AppSpec) -> Self {
+    fn between(present: &AppSpec, next: &AppSpec) -> Self {
         let (present, next) = (inherited(present), inherited(next));
         let mut found = Self::default();
         if present.binary != next.binary {
@@ -104,6 +176,8 @@ fn words(all: Vec<String>) -> String {
 mod tests {
     use super::*;
     use crate::control::Resources;
+    use crate::dag::{Kind, Processor};
+    use crate::id::AppId;
 
     fn spec(arguments: &str, executors: u32, memory: u64) -> AppSpec {
         let arguments = arguments.split(' ').map(String::from).collect();
@@ -142,6 +216,65 @@ mod tests {
         assert_eq!(more, scaled("tasks: 4 count=8 -> 7; executors: 2 -> 7"));
         let other = changes(&present, "--parallelism-of=count=8 --slow", None);
         assert_eq!(other, ("arguments: --fast -> --slow".into(), true));
+    }
+
+    fn running(arguments: &str) -> AppStatus {
+        let (app, name, term, committed, executors, waiting) = Default::default();
+        let (spec, wish) = (spec(arguments, 2, 100), Wish::Run);
+        let (outcome, app_master, restarts) = (None, None, 0);
+        AppStatus {
+            app,
+            name,
+            term,
+            wish,
+            outcome,
+            committed,
+            executors,
+            waiting,
+            spec,
+            app_master,
+            restarts,
+        }
+    }
+
+    /// What becomes of an app whose operator `count` has and is to have these numbers of tasks.
+    fn step(app: &AppStatus, all: &[AppStatus], arguments: &str, tasks: [u32; 2]) -> String {
+        let [old, new] = tasks.map(|parallelism| {
+            let (uid, kind) = ("count".into(), Kind::Operator);
+            let (operators, inputs, outputs) = Default::default();
+            let count = Processor { uid, kind, operators, parallelism, inputs, outputs };
+            Graph { processors: alloc::vec![count], ..Graph::default() }
+        });
+        match Reconciliation::of(app, all, spec(arguments, 2, 100), Some((&old, &new))) {
+            Reconciliation::Nothing => "nothing".into(),
+            Reconciliation::Wait => "wait".into(),
+            Reconciliation::Change(_, ChangeRequest::Scale { tasks, .. }, _) => {
+                format!("{} in place", tasks["count"])
+            }
+            Reconciliation::Change(change, ..) => format!("{change:?}"),
+        }
+    }
+
+    #[test]
+    fn single_operators_are_scaled_in_place_and_only_once() {
+        let app = running("--parallelism=4 --parallelism-of=count=4");
+        let step = |arguments, tasks| step(&app, core::slice::from_ref(&app), arguments, tasks);
+        assert_eq!(step("--parallelism=4", [4, 4]), "nothing");
+        assert_eq!(step("--parallelism=4 --parallelism-of=count=8", [4, 8]), "8 in place");
+        assert_eq!(step("--parallelism=8", [4, 8]), "Scale");
+        assert_eq!(step("--parallelism=4 --parallelism-of=count=8 --fast", [4, 8]), "Update");
+    }
+
+    #[test]
+    fn an_app_that_ends_is_waited_for_and_then_resumed_unless_it_has_finished() {
+        let app = |wish, outcome| AppStatus { wish, outcome, ..running("--fast") };
+        let alone = |app: AppStatus| step(&app, core::slice::from_ref(&app), "--fast", [4, 4]);
+        assert_eq!(alone(app(Wish::Stop, None)), "wait");
+        assert_eq!(alone(app(Wish::Stop, Some(AppOutcome::Stopped))), "Resume");
+        assert_eq!(alone(app(Wish::Run, Some(AppOutcome::Finished))), "nothing");
+        let both = [app(Wish::Run, None), AppStatus { app: AppId(9), ..app(Wish::Run, None) }];
+        assert_eq!(step(&both[1], &both, "--slow", [4, 4]), "wait");
+        assert_eq!(step(&both[1], &both, "--fast", [4, 4]), "nothing");
     }
 
     #[test]

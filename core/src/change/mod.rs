@@ -12,7 +12,7 @@ mod refusal;
 mod request;
 mod versions;
 
-pub use declared::{Declaration, Differences};
+pub use declared::{Declaration, DeclaredChange, Reconciliation};
 pub use plan::{ChangePlan, Facts, Job, Replaces, Saved, Streams, plan};
 pub use refusal::Refusal;
 pub use request::ChangeRequest;

@@ -56,6 +56,13 @@ impl<'a> Versions<'a> {
         all.filter(|it| it.outcome.is_none() && it.wish == Wish::Run)
     }
 
+    /// True while the app is being replaced or ended.
+    #[must_use]
+    pub fn is_changing(&self) -> bool {
+        let live = self.all.iter().filter(|it| it.status.outcome.is_none()).count();
+        live > 1 || live > self.running().count()
+    }
+
     /// The version that still runs while the app prepares to take over from it.
     #[must_use]
     pub fn predecessor(&self) -> Option<&'a AppStatus> {

@@ -9,6 +9,7 @@ mod part;
 mod reason;
 
 pub use arguments::{AUTOSCALE, DROP_STATE, JobArguments};
+pub(crate) use reason::SCALING_UNDER_WAY;
 pub use reason::{
     ENDED_MEANWHILE, MAY_PASS, NOT_READY, ONLY_BY_RESTART, Reason, ReasonKind, Remedy,
 };

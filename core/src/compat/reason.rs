@@ -13,18 +13,21 @@ pub const MAY_PASS: &str = "this may pass: ";
 pub const ENDED_MEANWHILE: &str = "the app has ended before it was done";
 /// Why an app master refuses a change that only another version of the app can bring.
 pub const ONLY_BY_RESTART: &str = "this app gets another parallelism only by a restart";
+/// The text of [`ReasonKind::ScalingUnderWay`].
+pub(crate) const SCALING_UNDER_WAY: &str = "its parallelism is being changed: try again later";
 /// The text of [`ReasonKind::Stopped`].
 const STOPPED: &str = "it was stopped by its node";
 /// How the text of a reason with [`Remedy::StartOver`] ends.
 const START_OVER: &str = "start with --fresh";
 
-const PREFIXES: [(ReasonKind, &str); 6] = [
+const PREFIXES: [(ReasonKind, &str); 7] = [
     (ReasonKind::Outage, MAY_PASS),
     (ReasonKind::NodeNotReady, NOT_READY),
     (ReasonKind::NeedsRestart, ONLY_BY_RESTART),
     (ReasonKind::AppEnded, ENDED_MEANWHILE),
     (ReasonKind::NoEndpoint, "there is no endpoint /api"),
     (ReasonKind::Stopped, STOPPED),
+    (ReasonKind::ScalingUnderWay, SCALING_UNDER_WAY),
 ];
 /// What nodes of earlier versions say for [`ReasonKind::NoEndpoint`].
 const NOTHING_AT: &str = "there is nothing at /api";
@@ -48,6 +51,8 @@ pub enum ReasonKind {
     Other,
     /// A process has not ended by itself: the masters have ordered its node to stop it.
     Stopped,
+    /// The app master has not completed another change of the parallelism.
+    ScalingUnderWay,
 }
 
 impl ReasonKind {

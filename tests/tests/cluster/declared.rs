@@ -49,6 +49,10 @@ fn apply_does_what_is_needed_and_each_record_counts_once() {
     says(apply(&cluster, &["--dry-run"], &["--parallelism", "2"]), "would be scaled");
     says(apply(&cluster, &[], &["--parallelism", "2"]), "~ tasks: 1 -> 2");
     says(apply(&cluster, &[], &[]), "is unchanged");
+    for arguments in [&["--parallelism-of=count=3"][..], &[]] {
+        says(apply(&cluster, &[], arguments), "is being scaled, as app 2");
+        says(apply(&cluster, &[], arguments), "is unchanged: app 2");
+    }
 
     apply(&cluster, &[], &["--defect", "state"]).refused(&["`count`", "--drop-state"]);
     apply(&cluster, &[], &["--defect", "record"]).refused(&["SIGABRT", "continues as app"]);
@@ -58,10 +62,15 @@ fn apply_does_what_is_needed_and_each_record_counts_once() {
     says(apply(&cluster, &[], &[]), "is being resumed from its state");
     let _ = run(&cluster, "stop", &[APP]).ok();
     // Its first epoch may commit before the first record.
-    apply(&cluster, &[], &["--defect", "record"]).refused(&["SIGABRT"]);
+    for _ in 0..2 {
+        apply(&cluster, &[], &["--defect", "record"]).refused(&["SIGABRT"]);
+    }
     let _ = apply(&cluster, &[], &[]).ok();
     says(run(&cluster, "incidents", &[]), "`words` was started as app 1");
-    let _ = run(&cluster, "stop", &[APP]).ok();
+    says(run(&cluster, "stop", &["--if-running", APP]), "has stopped");
+    for app in [APP, "1", "unknown"] {
+        says(run(&cluster, "stop", &["--if-running", app]), "does not run");
+    }
     assert_exact(&cluster.path("out"));
 }
 
@@ -100,8 +109,12 @@ fn after_the_masters_have_lost_their_data_only_the_newest_state_counts() {
 #[test]
 fn of_several_commands_at_once_one_acts_and_all_succeed() {
     let cluster = Cluster::start(NODE, 1, 1);
-    for (interval, done) in [("300ms", "is being submitted"), ("200ms", "is being updated")] {
-        let one = || apply(&cluster, &[], &["--parallelism=1", "--epoch-interval", interval]).ok();
+    let steps =
+        [("300ms", 1, "is being submitted"), ("200ms", 1, "updated"), ("200ms", 2, "scaled")];
+    for (interval, tasks, done) in steps {
+        let tasks = format!("--parallelism-of=count={tasks}");
+        let arguments = ["--parallelism=1", &tasks, "--epoch-interval", interval];
+        let one = || apply(&cluster, &[], &arguments).ok();
         let all = std::thread::scope(|scope| {
             [(); 3].map(|()| scope.spawn(one)).map(|it| it.join().expect("it succeeds").out)
         });

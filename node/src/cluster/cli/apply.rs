@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(180);
 /// Time between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a new version is watched after its first epoch. Nodes report once a second.
+/// How long a version is watched for failures. Nodes report once a second.
 const WATCH: Duration = Duration::from_secs(3);
 /// The same if it has failed meanwhile. A version recovers sooner from the loss of a node.
 const RECOVERY_MAX: Duration = Duration::from_secs(20);
@@ -58,9 +58,7 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
     let is_new = applied.action != ApplyAction::Nothing;
     let may_refuse_more = is_new && applied.action != ApplyAction::Scale;
     let (_, started) = versions::first_epoch(client, &applied.app, may_refuse_more).await?;
-    if is_new {
-        watch(client, &applied.app).await?;
-    }
+    watch(client, &applied.app).await?;
     let end = match what.app.wait {
         true => Some(submit::ended(client, applied.app.app).await?),
         false => None,
@@ -75,7 +73,8 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
     if out.json { show(Output::new(&mut std::io::sink(), false)) } else { show(out) }
 }
 
-/// Fails if a new version keeps failing right after its first epoch, which may have had no record.
+/// Fails if the version is in a crash loop. Its first epoch may have had no record, and the masters
+/// return to no earlier version after it, because that one might not read the new state.
 async fn watch(client: &Client, Submitted { app, name, .. }: &Submitted) -> CliResult {
     let began = Instant::now();
     let fails = |it: &AppSummary| {

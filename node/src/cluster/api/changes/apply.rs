@@ -6,8 +6,9 @@
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gear_core::change::{ChangeRequest, Declaration, Differences, Versions};
-use gear_core::control::{AppOutcome, AppSpec, AppStatus, Wish};
+use gear_core::change::{Declaration, DeclaredChange, Reconciliation, Versions};
+use gear_core::compat::ReasonKind;
+use gear_core::control::AppStatus;
 
 use super::preview::preview_of;
 use super::scaling::as_scaled;
@@ -30,20 +31,23 @@ pub(crate) async fn apply(
     Body(request): Body<ApplyRequest>,
 ) -> Result<(Option<Extension<Replaced>>, Json<Applied>), Problem> {
     let (spec, job) = submit::describe(&api, &request.app).await?;
-    let (present, is_busy) = find(&api, &spec.name).await?;
+    let (present, all) = find(&api, &spec.name).await?;
     let number = present.as_ref().map(|it| it.app);
     let unchanged = |action| {
         let app = submitted(number.unwrap_or_default().0, &spec.name, &job);
         Applied { action, differences: Vec::new(), app, preview: None }
     };
-    let applied = match present {
-        Some(app) => replace(&api, &request, app, is_busy, unchanged(ApplyAction::Nothing)).await,
+    let applied = match present.clone() {
+        Some(app) => replace(&api, &request, app, &all, unchanged(ApplyAction::Nothing)).await,
         None => start(&api, &request, unchanged(ApplyAction::Submit)).await,
     };
     let applied = match applied {
         Err(problem) if problem.code == Code::Refused => {
-            let (now, is_busy) = find(&api, &spec.name).await?;
-            let was_overtaken = is_busy || now.map(|it| it.app) != number;
+            let (now, all) = find(&api, &spec.name).await?;
+            let version = |app: Option<AppStatus>| app.map(|it| (it.app, it.spec));
+            let was_overtaken = ReasonKind::of(&problem.detail) == ReasonKind::ScalingUnderWay
+                || now.as_ref().is_some_and(|app| Versions::of(app, &all).is_changing())
+                || version(now) != version(present);
             if was_overtaken { unchanged(ApplyAction::Wait) } else { return Err(problem) }
         }
         applied => applied?,
@@ -53,20 +57,18 @@ pub(crate) async fn apply(
     Ok(((!is_idle && !request.dry_run).then_some(Extension(replaced)), Json(applied)))
 }
 
-/// The app of this name, and whether it is being replaced or ended.
-async fn find(api: &Api, name: &str) -> Result<(Option<AppStatus>, bool), Problem> {
+/// The app of this name with its present numbers of tasks, and all apps.
+async fn find(api: &Api, name: &str) -> Result<(Option<AppStatus>, Vec<AppStatus>), Problem> {
     let (all, is_stale) = api.apps().await?;
     if is_stale {
         let what = "the masters have no leader, so the present version of the app is not known";
         return Err(Problem::new(Code::NoLeader, what));
     }
-    let app = all.iter().filter(|it| it.name == name).max_by_key(|it| precedence(it));
-    let is_busy = app.is_some_and(|app| {
-        let mut live = Versions::of(app, &all).all;
-        live.retain(|it| it.status.outcome.is_none());
-        live.len() > 1 || live.iter().any(|it| it.status.wish != Wish::Run)
-    });
-    Ok((app.cloned(), is_busy))
+    let app = match all.iter().filter(|it| it.name == name).max_by_key(|it| precedence(it)) {
+        Some(app) => Some(as_scaled(api, app.clone()).await?),
+        None => None,
+    };
+    Ok((app, all))
 }
 
 /// Submits an app that the masters do not know.
@@ -93,40 +95,34 @@ async fn replace(
     api: &Api,
     request: &ApplyRequest,
     app: AppStatus,
-    is_busy: bool,
+    all: &[AppStatus],
     applied: Applied,
 ) -> Result<Applied, Problem> {
-    let app = as_scaled(api, app).await?;
-    let next = declared_version(api, &request.app, &app.spec).await?;
-    let Differences { lines: differences, is_update, .. } = Differences::between(&app.spec, &next);
-    let action = match (&app.outcome, app.wish) {
-        (None, Wish::Run) if differences.is_empty() => return Ok(applied),
-        // Its size means nothing any more.
-        (Some(AppOutcome::Finished), _) if !is_update => return Ok(applied),
-        _ if is_busy => return Ok(Applied { action: ApplyAction::Wait, ..applied }),
-        (Some(_), _) => ApplyAction::Resume,
-        (None, _) if is_update => ApplyAction::Update,
-        (None, _) => ApplyAction::Scale,
+    let arguments = Declaration::arguments(&request.app.arguments, &app.spec);
+    let (spec, new) =
+        submit::describe(api, &SubmitRequest { arguments, ..request.app.clone() }).await?;
+    let mut declared = Declaration::default();
+    declared.spec = spec;
+    declared.sets_executors = request.app.executors.is_some();
+    declared.sets_memory = request.app.memory_bytes.is_some();
+    // Without its binary, an app can still be replaced by another version.
+    let old = api.describer().describe_app(&app).await.ok();
+    let graphs = old.as_ref().and_then(|it| it.graph.as_ref()).zip(new.graph.as_ref());
+    let (kind, asked, differences) =
+        match Reconciliation::of(&app, all, declared.version(&app.spec), graphs) {
+            Reconciliation::Change(kind, asked, differences) => (kind, asked, differences),
+            Reconciliation::Nothing => return Ok(applied),
+            _ => return Ok(Applied { action: ApplyAction::Wait, ..applied }),
+        };
+    let action = match kind {
+        DeclaredChange::Resume => ApplyAction::Resume,
+        DeclaredChange::Scale => ApplyAction::Scale,
+        _ => ApplyAction::Update,
     };
-    let declared = ChangeRequest::Declared(Box::new(next));
     if request.dry_run {
-        let preview = Some(preview_of(api, app, &declared).await?.0);
+        let preview = Some(preview_of(api, app, &asked).await?.0);
         return Ok(Applied { action, differences, preview, ..applied });
     }
-    let app = change(api, None, app, &declared, Forwarded(false)).await?.0;
+    let app = change(api, None, app, &asked, Forwarded(false)).await?.0;
     Ok(Applied { action, differences, app, preview: None })
-}
-
-async fn declared_version(
-    api: &Api,
-    request: &SubmitRequest,
-    present: &AppSpec,
-) -> Result<AppSpec, Problem> {
-    let arguments = Declaration::arguments(&request.arguments, present);
-    let mut declared = Declaration::default();
-    (declared.spec, _) =
-        submit::describe(api, &SubmitRequest { arguments, ..request.clone() }).await?;
-    declared.sets_executors = request.executors.is_some();
-    declared.sets_memory = request.memory_bytes.is_some();
-    Ok(declared.version(present))
 }
