@@ -107,7 +107,8 @@ fn withheld(url: &str) -> String {
     }
     format!(
         ". The node has {}, but passes such variables to jobs only if its checkpoints are in this \
-         cloud: give the keys to the node's user in a file, such as ~/.aws/credentials",
+         cloud: start it with --pass-variables, or give the keys to the node's user in a file, \
+         such as ~/.aws/credentials",
         names.join(", ")
     )
 }

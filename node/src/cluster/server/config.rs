@@ -148,6 +148,11 @@ pub struct StartOptions {
     #[arg(long, env = "GEAR_NODE_LOG_JOBS")]
     pub log_jobs: bool,
 
+    /// Further environment variables of the node that jobs get, such as `PGPASSWORD`. `APP_*` means
+    /// all that begin so, and `*` all. Those that begin with `GEAR_` are left out
+    #[arg(long, env = "GEAR_NODE_PASS_VARIABLES", value_name = "NAME,...", value_delimiter = ',')]
+    pub pass_variables: Vec<String>,
+
     /// TOML file with these options
     #[arg(long, env = "GEAR_NODE_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -247,6 +252,8 @@ struct FileOptions {
     log: Option<LogFormat>,
     log_level: Option<String>,
     log_jobs: Option<bool>,
+    #[serde(default)]
+    pass_variables: Vec<String>,
 }
 
 /// Why the configuration of a node is not valid.
@@ -321,6 +328,8 @@ pub struct Config {
     pub log_level: String,
     /// Whether its log has the lines of jobs, too.
     pub log_jobs: bool,
+    /// The names and patterns of further variables that jobs get.
+    pub pass_variables: Vec<String>,
 }
 
 impl Config {
@@ -410,6 +419,11 @@ impl Config {
             drain_timeout,
             log: options.log.or(file.log).unwrap_or_default(),
             log_level: text(options.log_level, file.log_level, LOG_LEVEL),
+            pass_variables: if options.pass_variables.is_empty() {
+                file.pass_variables
+            } else {
+                options.pass_variables
+            },
             log_jobs: options.log_jobs || file.log_jobs == Some(true),
         })
     }

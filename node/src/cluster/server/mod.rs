@@ -184,6 +184,7 @@ fn start_logging(config: &Config) {
 }
 
 async fn serve(config: Config) -> Result<(), StartError> {
+    crate::cluster::supervisor::pass_variables(&config.pass_variables);
     let stored = Arc::new(StoredIdentity::open(&config)?);
     // This process holds the lock of the folder, so any process that runs in the node's control
     // groups is left over from an earlier start.

@@ -14,7 +14,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::children::ProcessGroup;
-use super::environment::environment;
+use super::environment::{chosen, environment};
 use crate::cluster::api::REQUEST_TIME_MAX;
 use crate::job::process::describe::{
     DESCRIBE, Description, MARK, MISFITS, OBSTACLE, WITH_OUTPUT, WITH_STATE,
@@ -89,7 +89,7 @@ impl Description {
     /// [`DescribeError`], for the user.
     pub async fn of(binary: &Path, arguments: &[String]) -> Result<Self, DescribeError> {
         let mut command = Command::new(binary);
-        command.args(arguments).env_clear().env(DESCRIBE, "1");
+        command.args(arguments).env_clear().envs(chosen()).env(DESCRIBE, "1");
         let (status, out, err) = answer(command, String::new(), DESCRIBE_TIMEOUT).await?;
         let Some(line) = out.lines().find_map(|line| line.strip_prefix(MARK)) else {
             if status.success() || err.trim().is_empty() {
@@ -139,7 +139,7 @@ pub(crate) async fn misfits(
     states: &BTreeMap<String, Vec<u8>>,
 ) -> BTreeMap<String, String> {
     let mut command = Command::new(binary);
-    command.args(arguments).env_clear().env(DESCRIBE, WITH_STATE);
+    command.args(arguments).env_clear().envs(chosen()).env(DESCRIBE, WITH_STATE);
     let states = serde_json::to_string(states).expect("it is text");
     ask_json(command, states, MISFITS, DESCRIBE_TIMEOUT).await.unwrap_or_default()
 }
@@ -148,7 +148,7 @@ pub(crate) async fn misfits(
 /// answer, as those of earlier versions.
 pub(crate) async fn streams(binary: &Path, arguments: &[String]) -> Option<Streams> {
     let mut command = Command::new(binary);
-    command.args(arguments).env_clear().env(DESCRIBE, WITH_STREAMS);
+    command.args(arguments).env_clear().envs(chosen()).env(DESCRIBE, WITH_STREAMS);
     ask_json(command, String::new(), STREAMS, DESCRIBE_TIMEOUT).await
 }
 

@@ -9,4 +9,5 @@ mod table;
 pub use ask::DescribeError;
 pub(crate) use ask::{input_files, misfits, output_obstacle, streams};
 pub(crate) use children::{ChildConfig, Children};
+pub(crate) use environment::pass_variables;
 pub use table::{ChildInfo, ChildState, ChildTable};
