@@ -85,7 +85,16 @@ async fn watch(client: &Client, Submitted { app, name, .. }: &Submitted) -> CliR
         version.is_none_or(|it| began.elapsed() >= if fails(it) { RECOVERY_MAX } else { WATCH })
     };
     let all = apps::look_until(client, "/api/v1/apps", is_decided).await?;
-    let Some(version) = all.iter().find(|it| it.app == *app && fails(it)) else { return Ok(()) };
+    let Some(version) = all.iter().find(|it| it.app == *app) else { return Ok(()) };
+    if !fails(version) {
+        // The cause is usually a server of the job, and must not keep a pipeline from other apps.
+        if let Some(halt) = version.halt.filter(|it| it.is_stall()) {
+            let reason = if version.reason.is_empty() { "" } else { "; " };
+            let stall = format!("`{name}` is stalled: {halt}{reason}{}", version.reason);
+            crate::job::print::tell(format_args!("gear-node: {stall}"));
+        }
+        return Ok(());
+    }
     Err(CliError::Failed(format!(
         "app {app} has committed an epoch, but keeps failing since: {}; apply a corrected version \
          of `{name}`, or the one before",
