@@ -160,6 +160,8 @@ case_chart() {
   flows
 
   upgrade --set workers.replicas=2
+  upgrade --set workers.replicas=null
+  are_ready 5
   gear-node scale orders --executors 5 count=5
   within 90 "the workers have work" runs_on 5
   says gear_build_info metrics gear-worker-1
@@ -202,12 +204,36 @@ case_jobs() {
   follow kubernetes 'gear-node token create' >anna.token
   upgrade
 
+  # A hook whose image comes late starts no job that has been removed meanwhile. Its image has only the program.
+  echo '  late: {image: registry.example.org/late:1, arguments: [--case=versions, --out=/results/late]}' >>values.yaml
+  cp values.yaml late.yaml
+  ! upgrade --timeout 20s || fail "Helm has accepted a job without an image"
+  sed -i '$d' values.yaml
+  upgrade
+  printf 'FROM scratch\nCOPY orders /usr/local/bin/job\n' >Dockerfile
+  docker build -f Dockerfile -t registry.example.org/late:1 "$room/bin"
+  docker push registry.example.org/late:1
+  within 180 "the hook has given up" says 'no longer among' kubectl logs job/gear-apply-late
+  upgrade --values late.yaml --set-json 'env=[{"name": "API_KEY", "value": "for jobs"}]'
+  grep -qa 'API_KEY=for jobs' "/proc/$(pgrep -nf '^late: executor')/environ" || fail "the job lacks the pod's variable"
+
+  kubectl delete secret gear-secrets
+  ! upgrade || fail "Helm has made other keys for a cluster that runs"
+  kubectl delete statefulset --selector app=gear --cascade=foreground
+  upgrade --values late.yaml
+  connect kubernetes 'kubectl get secret'
+  flows
+
   helm uninstall gear --wait
   within 60 "the pods are gone" says '^$' kubectl get pods --selector app=gear --output name
   helm install gear node/deploy/chart --values values.yaml --wait --set voters.memory=6Gi \
     --set-json "tokens=$(python3 -c 'import json; print(json.dumps(json.load(open("tokens.json"))["tokens"]))')" >/dev/null
   GEAR_TOKEN=$(cat anna.token) gear-node apps
+  says 'is stopped' gear-node app late
   ends_exact
+  helm uninstall gear --wait
+  kubectl delete secrets,configmaps,jobs,pvc --selector app=gear
+  says '^$' kubectl get secrets,jobs --selector owner!=helm --field-selector metadata.name!=gear-s3 --output name
 }
 
 # adapt_manifest FILE: makes the changes of the page's table.

@@ -30,7 +30,7 @@ voters:
 
 # Further pods, which only run jobs and keep no data.
 workers:
-  # With null, an autoscaler sets the number.
+  # With null, the number stays as it is, so that an autoscaler can set it.
   replicas: 0
   slots: 4
   memory: 6G
@@ -51,6 +51,9 @@ jobs: {}
 
 # For the pods that apply and stop the jobs, for example to keep the sidecar of a service mesh out of them.
 hooks:
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
+    limits: {memory: 1Gi}
   podAnnotations: {}
   podLabels: {}
 
@@ -68,7 +71,7 @@ podMonitor:
   enabled: false
   labels: {}
 
-# These are added to the pods of voters and workers, in which the jobs run.
+# These are added to the pods of voters and workers, in which the jobs run. All jobs get all variables.
 env: []
 envFrom: []
 volumes: []

@@ -12,7 +12,9 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}
+  labels: {app: {{ $.Release.Name }}}
   annotations:
+    helm.sh/hook-weight: {{ ternary "1" "0" (hasKey . "job") | quote }}
     helm.sh/hook: {{ .when }}
     helm.sh/hook-delete-policy: before-hook-creation
     helm.sh/hook-output-log-policy: hook-failed
@@ -37,11 +39,18 @@ spec:
       tolerations: {{ toJson $.Values.voters.tolerations }}
       {{- with .job }}
       initContainers:
+        # The image of a job may have nothing but its program, so it gets `cp` with all that this needs.
+        - name: tools
+          image: {{ quote $.Values.image }}
+          command: [/bin/sh, -euc, 'cp /bin/cp $$(ldd /bin/cp | grep -o "/[^ ]*") /job && mv /job/ld-* /job/loader']
+          {{- include "gear.containerSecurity" $ | nindent 10 }}
+          resources: {{ toJson $.Values.hooks.resources }}
+          volumeMounts: [{name: job, mountPath: /job}]
         - name: program
           image: {{ quote .image }}
-          command: [cp, {{ .program | default "/usr/local/bin/job" | quote }}, /job/program]
+          command: [/job/loader, --library-path, /job, /job/cp, {{ .program | default "/usr/local/bin/job" | quote }}, /job/program]
           {{- include "gear.containerSecurity" $ | nindent 10 }}
-          resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
+          resources: {{ toJson $.Values.hooks.resources }}
           volumeMounts: [{name: job, mountPath: /job}]
       {{- end }}
       containers:
@@ -68,13 +77,13 @@ spec:
             - {name: GEAR_CLUSTER, value: "{{ $.Release.Name }}-http.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}:7480"}
             - {name: GEAR_CA, value: /secrets/ca.pem}
             - {name: GEAR_TOKEN_FILE, value: /secrets/admin.token}
-            - name: DECLARED
-              valueFrom: {configMapKeyRef: {name: {{ $.Release.Name }}-jobs, key: names, optional: true}}
-          resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 1Gi}}
+          resources: {{ toJson $.Values.hooks.resources }}
           volumeMounts:
             - {name: job, mountPath: /job}
             - {name: secrets, mountPath: /secrets, readOnly: true}
+            - {name: declared, mountPath: /declared, readOnly: true}
       volumes:
+        - {name: declared, configMap: {name: {{ $.Release.Name }}-jobs, optional: true}}
         - {name: job, emptyDir: {}}
         - name: secrets
           secret:
@@ -84,11 +93,20 @@ spec:
             items: [{key: ca.pem, path: ca.pem}, {key: admin.token, path: admin.token}]
 {{- end }}
 
-{{/* Stops the jobs that the revision before has declared, and that are not among the arguments. */}}
+{{/* Applies the job whose name is the second argument. The pod may start long after Helm has given up on it. */}}
+{{- define "gear.apply" -}}
+await 900
+grep -qxF "$2" /declared/names || { echo "$2 is no longer among the jobs of the release"; exit 1; }
+gear-node apply "$@" && exit
+echo "If \`helm rollback\` has failed here, roll back to the revision that \`helm history\` shows as deployed, before you upgrade."
+exit 1
+{{- end }}
+
+{{/* Stops the apps of `names` that are not among the arguments. It waits `seconds` for the cluster. */}}
 {{- define "gear.stop" -}}
-for name in ${DECLARED:-}; do
+for name in {{ .names }}; do
   case " $* " in *" $name "*) continue ;; esac
-  await 60 || { echo "$name cannot be stopped now: keep it in the list until the cluster runs again"; exit 1; }
+  await {{ .seconds }} || { echo "$name cannot be stopped now: keep it in the list until the cluster runs again"; exit 1; }
   # An app that makes no progress cannot commit a last epoch. It resumes from the one before.
   timeout 90 gear-node stop --if-running "$name" || gear-node kill "$name"
 done

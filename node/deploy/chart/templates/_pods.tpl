@@ -92,7 +92,13 @@ spec:
         - {name: GEAR_NODE_DRAIN_TIMEOUT, value: {{ int $.Values.drainSeconds }}s}
         {{- /* Kubernetes refuses a variable that is there twice. */}}
         {{- $defaults := dict "GEAR_NODE_LOG" "json" "GEAR_NODE_LOG_JOBS" "true" }}
-        {{- range $.Values.env }}{{ $_ := unset $defaults .name }}{{ end }}
+        {{- if or $.Values.env $.Values.envFrom }}{{ $_ := set $defaults "GEAR_NODE_PASS_VARIABLES" "*" }}{{ end }}
+        {{- range $.Values.env }}
+        {{- $_ := unset $defaults .name }}
+        {{- if and (hasPrefix "GEAR_" .name) (not (regexMatch "^GEAR_(NODE|HDFS)_" .name)) }}
+        {{- fail (printf "jobs do not get the variable %s: give its option in the `arguments` of a job" .name) }}
+        {{- end }}
+        {{- end }}
         {{- range $key, $value := $defaults }}
         - {name: {{ $key }}, value: {{ quote $value }}}
         {{- end }}

@@ -3,6 +3,9 @@
 {{- /* Nodes with different keys cannot talk to each other, so an upgrade keeps those that exist. */}}
 {{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
 {{- if not (hasKey $data "cluster.key") }}
+  {{- if lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+    {{- fail (printf "the secret %s is gone, and new keys would split the cluster: name a copy of it in `existingSecret`, or run `kubectl delete statefulset --selector app=%s --cascade=foreground` and repeat this; the apps then continue" $name .Release.Name) }}
+  {{- end }}
   {{- $domain := printf "%s.svc.%s" .Release.Namespace .Values.clusterDomain }}
   {{- $http := print .Release.Name "-http" }}
   {{- $hosts := list "gear-node" "localhost" (printf "*.%s.%s" .Release.Name $domain) $http (printf "%s.%s" $http $domain) }}
@@ -28,6 +31,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
+  labels: {app: {{ .Release.Name }}}
   annotations: {helm.sh/resource-policy: keep}
 data: {{ toJson $data }}
 {{- end }}

@@ -1,3 +1,6 @@
+{{- if gt (len .Release.Name) 45 }}
+{{- fail "Kubernetes cannot name the pods of workers after this release: choose a name of at most 45 characters" }}
+{{- end -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -17,6 +20,11 @@ spec:
   serviceName: {{ .Release.Name }}
   {{- if not (kindIs "invalid" .Values.workers.replicas) }}
   replicas: {{ int .Values.workers.replicas }}
+  {{- else }}
+  {{- /* Without the field, Kubernetes would go back to one pod. */}}
+  {{- with (lookup "apps/v1" "StatefulSet" .Release.Namespace (print .Release.Name "-worker")).spec }}
+  replicas: {{ int .replicas }}
+  {{- end }}
   {{- end }}
   podManagementPolicy: Parallel
   selector:
