@@ -344,8 +344,8 @@ fn partitions_of(processor: &ProcessorPlan, old: &[&TaskSnapshot]) -> (Vec<Parti
 }
 
 /// Distributes partitions to tasks in the order of their names. First come those that still have to
-/// be read, so that the numbers of two tasks differ by at most one. Then come those that are done,
-/// which are only remembered.
+/// be read, so that the numbers of two tasks differ by at most one. Then come the names that stand
+/// for later partitions, and those that are done, which are only remembered.
 fn assign_partitions(partitions: Vec<Partition>, parallelism: u32) -> Vec<Vec<Partition>> {
     let mut shares = vec![Vec::new(); parallelism as usize];
     let (done, mut open): (Vec<_>, Vec<_>) =
@@ -356,8 +356,12 @@ fn assign_partitions(partitions: Vec<Partition>, parallelism: u32) -> Vec<Vec<Pa
         // This task holds the watermark afterwards, so it gets the last file: usually the newest.
         first = shares.len() + 1 - open.len() % shares.len();
     }
-    for (index, partition) in (first..).zip(open.into_iter().chain(done)) {
-        shares[index % parallelism as usize].push(partition);
+    let is_real = |it: &Partition| !it.done && grows(called(&it.name)).is_none();
+    let mut turns = [first + open.iter().filter(|it| is_real(it)).count(), first];
+    for partition in open.into_iter().chain(done) {
+        let turn = &mut turns[usize::from(is_real(&partition))];
+        shares[*turn % parallelism as usize].push(partition);
+        *turn += 1;
     }
     shares
 }
@@ -465,6 +469,14 @@ mod tests {
         assert_eq!((names(&settled[0]), settled[0].finished), (["a"].into(), true));
         let growing = deploy_processor(&source(1, &["a", "b"], true), &[&old], 1_024);
         assert_eq!((names(&growing[0]), growing[0].finished), (["b", "a"].into(), false));
+    }
+
+    #[test]
+    fn the_name_for_later_partitions_takes_no_task_from_a_real_one() {
+        let all = ["t#0", "t#1", "t#10+", "t#2"];
+        let tasks = deploy_processor(&source(3, &all, true), &[], 1_024);
+        let shares: Vec<_> = tasks.iter().map(names).collect();
+        assert_eq!(shares, [&["t#0", "t#10+"][..], &["t#1"], &["t#2"]]);
     }
 
     #[test]
