@@ -231,6 +231,10 @@ pub enum Fault {
     StepCountsAsRestart,
     /// The leader lets an app grow into room for which another one waits.
     GrowIntoAwaitedRoom,
+    /// The autoscaler counts the name that stands for later partitions of a topic.
+    CountsLaterPartitions,
+    /// An operator takes records whatever the rate of its service.
+    AskWithoutFlowControl,
 }
 
 impl Fault {

@@ -24,7 +24,7 @@ use crate::limits::FIGURES_INTERVAL;
 use crate::link::handshake::{Door, Hello, Purpose, Refusal, Standing, Welcome};
 use crate::link::{Link, LinkEvent, RECEIPTS_SINCE};
 use crate::message::{Input, Message};
-use crate::metrics::{EXECUTOR_BUSY, STARVED, Stopwatch};
+use crate::metrics::{EXECUTOR_BUSY, Stopwatch};
 use crate::pace::PACE_SINCE;
 use crate::request::{Level, Notice, Place};
 use crate::task::World;
@@ -153,9 +153,9 @@ impl<F: Faults> ExecutorProcess<F> {
         let (sampled, busy) = (now.since(Time::ZERO), self.busy.total_until(now));
         for task in self.executor.tasks() {
             let Some(figures) = tasks.get_mut(&task.id()) else { continue };
-            let starved = task.starved(now).map(|time| (STARVED, time));
+            let waited = task.waited(now);
             for (name, time) in
-                [(SAMPLED, sampled), (EXECUTOR_BUSY, busy)].into_iter().chain(starved)
+                [(SAMPLED, sampled), (EXECUTOR_BUSY, busy)].into_iter().chain(waited)
             {
                 let (name, value) = (name.into(), time.as_micros() as u64);
                 figures.connector.push(ConnectorFigure { name, of: String::new(), value });

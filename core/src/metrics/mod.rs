@@ -31,6 +31,14 @@ pub const SAMPLED: &str = "sampled_microseconds";
 pub const EXECUTOR_BUSY: &str = "executor_busy_microseconds";
 /// The time for which a source has waited for input.
 pub const STARVED: &str = "starved_microseconds";
+/// The time for which an operator has used all requests that it may send to its service at once.
+pub(crate) const REQUESTS_BUSY: &str = "requests_busy_microseconds";
+/// The records that such an operator holds.
+pub(crate) const WAITING_RECORDS: &str = "waiting_records";
+/// Its requests that are under way.
+pub(crate) const OPEN_REQUESTS: &str = "open_questions";
+/// Its requests that the service has answered.
+pub(crate) const ANSWERED_REQUESTS: &str = "answered_requests";
 /// The metric of a task whose state is in an LSM tree that says how many bytes that has.
 pub const STATE_STORED_BYTES: &str = "state_stored_bytes";
 /// The metric that says how many sorted runs there are.

@@ -40,23 +40,25 @@ impl InputGate {
         self.channels[channel].queue.pop_front().inspect(|item| self.queued.remove(item))
     }
 
-    /// Chooses a channel whose first item `may_pass`. The search begins `skipped` channels behind
+    /// Chooses a channel with an item that `may_pass`. The search begins `skipped` channels behind
     /// the one that was chosen last.
     pub(super) fn next_channel(
         &mut self,
         skipped: usize,
-        may_pass: impl Fn(usize, &Item) -> bool,
+        may_pass: impl Fn(usize, &Input) -> bool,
     ) -> Option<usize> {
         let count = if self.queued.items > 0 { self.channels.len() } else { 0 };
         let mut order = (skipped..skipped + count).map(|step| (self.served + step) % count);
-        let front = |channel: usize| self.channels[channel].queue.front();
-        self.served = order.find(|it| front(*it).is_some_and(|item| may_pass(*it, item)))?;
+        self.served = order.find(|it| {
+            let channel = &self.channels[*it];
+            !channel.queue.is_empty() && may_pass(*it, channel)
+        })?;
         Some(self.served)
     }
 
     /// True if a barrier waits in a queue.
-    pub(super) fn has_barrier(&self) -> bool {
-        self.channels.iter().flat_map(|it| &it.queue).any(|item| matches!(item, Item::Barrier(_)))
+    pub(super) const fn has_barrier(&self) -> bool {
+        self.queued.barriers > 0
     }
 
     /// True if the next item of a channel is its end, or the barrier of a stop.
@@ -90,6 +92,10 @@ pub(crate) struct Input {
 }
 
 impl Input {
+    pub(super) fn has_barrier(&self) -> bool {
+        self.queue.iter().any(|item| matches!(item, Item::Barrier(_)))
+    }
+
     /// Compares the number of records that came over the channel in the epoch with the number that
     /// was sent.
     pub(crate) fn check_record_count(&mut self, uid: &str, barrier: Barrier) -> Result<(), String> {
@@ -115,6 +121,7 @@ pub(crate) struct Queued {
     /// Bytes of memory that the batches hold.
     pub(crate) bytes: usize,
     pub(crate) records: usize,
+    barriers: usize,
 }
 
 impl Queued {
@@ -127,12 +134,14 @@ impl Queued {
             batch.give_back_room();
         }
         self.items += 1;
+        self.barriers += usize::from(matches!(item, Item::Barrier(_)));
         self.bytes += allocated(item);
         self.records += records(item);
     }
 
     pub(crate) fn remove(&mut self, item: &Item) {
         self.items -= 1;
+        self.barriers -= usize::from(matches!(item, Item::Barrier(_)));
         self.bytes -= allocated(item);
         self.records -= records(item);
     }

@@ -10,6 +10,7 @@ mod completion;
 mod drain;
 pub(crate) mod error;
 mod input;
+mod intake;
 mod lsm;
 mod metrics;
 mod pace;
@@ -33,11 +34,10 @@ use core::marker::PhantomData;
 use crate::api::sink::{IoQueue, ObjectRef};
 use crate::clock::InputClock;
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults, NoFaults, Rare};
+use crate::fault::{Fault, Faults, NoFaults};
 use crate::flow::chain::push::guarded;
 use crate::flow::logic::{Assignment, Cx, Logic, Polled, TaskInfo, Work};
 use crate::id::{ChannelId, Epoch, TaskId, Token};
-use crate::limits::{ASKED_BYTES_BEFORE_BARRIER_MAX, ASKED_BYTES_MAX};
 pub use crate::message::ReplayCounts;
 use crate::message::{EpochStart, Item, TaskDeployment};
 pub use crate::metrics::{Figures, LATENCY_BOUNDS, Latency};
@@ -137,6 +137,8 @@ pub struct Task<F: Faults = NoFaults> {
     blocked: Stopwatch,
     /// Runs while a source waits for input.
     starved: Stopwatch,
+    /// Since when a barrier has waited behind records for which its service has no room.
+    barrier_since: Option<Time>,
     /// None if the driver has no clock for steps.
     steps: Option<Steps>,
     /// The time of the timers that it was firing when its last step had to end.
@@ -229,6 +231,7 @@ impl<F: Faults> Task<F> {
             latency: Latency::default(),
             blocked: Stopwatch::default(),
             starved: Stopwatch::default(),
+            barrier_since: None,
             steps: None,
             fires_until: None,
             now: Time::ZERO,
@@ -299,6 +302,7 @@ impl<F: Faults> Task<F> {
                     replay,
                     self.objects.next_retry(),
                     self.io.next_due(),
+                    self.intake_deadline(self.now),
                 ];
                 let turn = self.with_pace_deadline(turn);
                 match (turn, due.into_iter().flatten().min()) {
@@ -486,7 +490,7 @@ impl<F: Faults> Task<F> {
         }
         // Most watermarks of many senders change nothing, and need no step of their own.
         while self.work.is_none() {
-            let Some(input) = self.next_input() else {
+            let Some(input) = self.next_input(world.now) else {
                 return self.nothing_waits(world, fx);
             };
             let Some(item) = self.gate.pop(input) else {
@@ -515,33 +519,6 @@ impl<F: Faults> Task<F> {
             }
         }
         Ok(Turn::Busy)
-    }
-
-    /// The next input that has an item and is not blocked.
-    fn next_input(&mut self) -> Option<usize> {
-        let takes_input = self.takes_input();
-        let skipped = F::choose(Rare::NextInput, 1, &[0; 7]);
-        let may_pass = |input, item: &Item| {
-            // The barrier would have to complete the flush of the last one at once, and the thread
-            // would wait.
-            let waits = matches!(item, Item::Barrier(_)) && self.large.holds_barriers();
-            !waits && !self.alignment.is_blocked(input)
-        };
-        takes_input.then(|| self.gate.next_channel(skipped, may_pass))?
-    }
-
-    /// False while its operator waits for a service. Records in front of a barrier have more room,
-    /// so that the epoch does not wait.
-    fn takes_input(&self) -> bool {
-        let held = self.logic.held_bytes();
-        held == 0
-            || held < F::choose(Rare::AskedBytes, ASKED_BYTES_MAX, &[1])
-            || held < ASKED_BYTES_BEFORE_BARRIER_MAX && self.has_barrier()
-    }
-
-    /// True if an input has the barrier of an epoch that the task has not begun.
-    fn has_barrier(&self) -> bool {
-        self.alignment.last_open().is_some() || self.gate.has_barrier()
     }
 
     fn nothing_waits(

@@ -255,8 +255,8 @@ fn records_that_a_service_refuses_do_not_keep_it_from_the_others() {
     });
     let mut rig = plane.task("a", 1);
     give(&mut rig, &[13, 13, 13, 13, 13, 13, 2]);
-    // After five records, 20 requests have failed in a row.
-    for _ in 0..40 {
+    // After five records, 20 requests have failed in a row. The five get new tries later.
+    for _ in 0..60 {
         while !rig.asked.is_empty() {
             reply(&mut rig, 0);
         }
@@ -428,6 +428,45 @@ fn a_slow_service_stops_the_input_but_not_a_barrier_that_waits_in_it() {
     assert_eq!(rig.asked.len(), 6);
     (0..12).for_each(|_| reply(&mut rig, 0));
     assert_eq!(numbers(&mut rig), [text.len() as u64; 12]);
+}
+
+#[test]
+fn a_task_takes_records_as_fast_as_its_service_and_more_only_for_an_overdue_barrier() {
+    let plane = Plane::of(true, |numbers: Stream<u64>| {
+        numbers.ask("a", double).at_once(2).sink("out", drain());
+    });
+    let mut rig = plane.task("a", 1);
+    let taken = |rig: &mut Rig| rig.task.figures().records_in;
+    (20..30).for_each(|number| give(&mut rig, &[number]));
+    assert_eq!(taken(&mut rig), 4, "two are asked about, and two wait");
+    reply(&mut rig, 0);
+    assert_eq!(taken(&mut rig), 5);
+    rig.barrier(0, 1, None);
+    (30..40).for_each(|number| give(&mut rig, &[number]));
+    wait(&mut rig, millis(200));
+    assert_eq!(taken(&mut rig), 5);
+    wait(&mut rig, millis(200));
+    assert!(rig.snapshots.contains_key(&1));
+    assert_eq!(taken(&mut rig), 10, "what is behind the barrier still waits");
+    wait(&mut rig, seconds(1));
+    assert_eq!(taken(&mut rig), 20, "the service has stalled");
+    reply(&mut rig, 0);
+    (40..50).for_each(|number| give(&mut rig, &[number]));
+    (0..7).for_each(|_| reply(&mut rig, 0));
+    assert_eq!(taken(&mut rig), 24, "the backlog does not stop the input");
+}
+
+#[test]
+fn an_outage_quarantines_nothing_with_few_requests_at_once_but_a_bad_record_still_goes() {
+    let mut rig = without_retries(1);
+    (13..60).for_each(|number| give(&mut rig, &[number]));
+    (0..20).for_each(|_| fail(&mut rig));
+    for _ in 0..100 {
+        wait(&mut rig, seconds(10));
+        (0..rig.asked.len()).for_each(|_| reply(&mut rig, 0));
+    }
+    assert_eq!(numbers(&mut rig), (14..60).map(|it| 2 * it).collect::<Vec<_>>());
+    assert_eq!(refused(&mut rig, 1), 1);
 }
 
 #[test]

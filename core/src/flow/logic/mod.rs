@@ -25,7 +25,7 @@ use crate::id::{Attempt, Epoch, TaskId, Token};
 use crate::pace::{Limit, Standing};
 use crate::request::IoError;
 use crate::tail::TailRecord;
-use crate::time::{EventTime, Time, WallTime};
+use crate::time::{Duration, EventTime, Time, WallTime};
 
 /// What an operator can use while it runs.
 pub struct Cx<'a> {
@@ -182,6 +182,18 @@ pub trait Logic: Send {
     /// records while these are too many.
     fn held_bytes(&self) -> usize {
         0
+    }
+
+    /// If further records would only wait for its service: the time from which it takes them all
+    /// the same, because the service seems to be down.
+    fn saturated_until(&self) -> Option<Time> {
+        None
+    }
+
+    /// For how long all of its requests have been in use, if it asks a service. With half of them,
+    /// half of the time counts.
+    fn requests_busy(&self, _now: Time) -> Option<Duration> {
+        None
     }
 
     /// Called before [`Self::start`] until it is true.

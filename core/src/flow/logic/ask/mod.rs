@@ -4,6 +4,7 @@
 //! the records without an answer, and after a restore it asks again. So a service is asked at least
 //! once about each record, and each record continues once.
 
+mod flow_control;
 mod remembered;
 mod requests;
 
@@ -26,8 +27,9 @@ use crate::id::{Epoch, Token};
 use crate::limits::{
     BATCH_BYTES, QUESTION_RETRIES_DEFAULT, QUESTION_TIMEOUT_DEFAULT, QUESTIONS_AT_ONCE_DEFAULT,
 };
+use crate::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, WAITING_RECORDS};
 use crate::request::{Blob, IoError, Service, answer_now};
-use crate::time::{Duration, EventTime};
+use crate::time::{Duration, EventTime, Time};
 use requests::{Done, Requests};
 
 /// Makes the encoded request about an encoded record.
@@ -208,6 +210,14 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         self.requests.held_bytes()
     }
 
+    fn saturated_until(&self) -> Option<Time> {
+        self.requests.saturated_until()
+    }
+
+    fn requests_busy(&self, now: Time) -> Option<Duration> {
+        Some(self.requests.busy_until(now))
+    }
+
     fn start(&mut self, assignment: &Assignment, _: &mut Cx<'_>) -> Result<(), String> {
         if !self.requests.has_key_groups() {
             return Err(format!(
@@ -334,11 +344,14 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
 
     fn figures(&self) -> Vec<ConnectorFigure> {
         let (records, requests) = self.requests.counts();
-        let figure = |name: &str, value: usize| ConnectorFigure {
+        let figure = |(name, value): (&str, u64)| ConnectorFigure {
             name: name.to_string(),
             of: self.name.to_string(),
-            value: value as u64,
+            value,
         };
-        [figure("waiting_records", records), figure("open_questions", requests)].into()
+        let answers = (ANSWERED_REQUESTS, self.requests.answers());
+        [(WAITING_RECORDS, records as u64), (OPEN_REQUESTS, requests as u64), answers]
+            .map(figure)
+            .into()
     }
 }

@@ -10,6 +10,7 @@ use core::marker::PhantomData;
 use core::ops::Range;
 
 use super::Ask;
+use super::flow_control::FlowControl;
 use super::remembered::Remembered;
 use crate::api::conversion::{Conversion, StoredType};
 use crate::api::key::Key as _;
@@ -91,6 +92,8 @@ struct Held<T> {
     answer: Option<Result<Blob, String>>,
     /// When its tries were used up for the first time while the service was silent.
     put_off: Option<Time>,
+    /// How many answers the service had given when the record first gave way to others.
+    gave_way: Option<u64>,
 }
 
 /// A request under way.
@@ -147,6 +150,7 @@ pub(super) struct Requests<T: Record> {
     watermarks: VecDeque<EventTime>,
     /// How many requests the service has answered.
     answers: u64,
+    flow: FlowControl,
     /// How many have failed since the last answer.
     failed_in_a_row: u32,
     /// When the first of these failed.
@@ -181,6 +185,7 @@ impl<T: Record> Requests<T> {
             done: VecDeque::new(),
             floors: BTreeSet::new(),
             remembered: Remembered::new(ask.remembered),
+            flow: FlowControl::new(ask.at_once, ask.timeout),
             ask,
             bytes: 0,
             clock: EventTime::MIN,
@@ -222,6 +227,23 @@ impl<T: Record> Requests<T> {
         (self.held.len(), self.asked.len())
     }
 
+    /// How many requests the service has answered.
+    pub(super) const fn answers(&self) -> u64 {
+        self.answers
+    }
+
+    /// For how long requests have been under way, divided by the most that can be.
+    pub(super) fn busy_until(&self, now: Time) -> Duration {
+        self.flow.busy_until(now, self.asked.len())
+    }
+
+    /// Until when further records would only wait. If requests fail, only further records can show
+    /// whether the service is down or refuses these.
+    pub(super) fn saturated_until(&self) -> Option<Time> {
+        let waiting = self.waiting.len().saturating_sub(self.failed_in_a_row as usize);
+        self.flow.saturated_until(waiting).filter(|_| !self.is_silent())
+    }
+
     /// Bytes of the records that are held, and of their answers.
     pub(super) const fn held_bytes(&self) -> usize {
         self.bytes
@@ -235,6 +257,7 @@ impl<T: Record> Requests<T> {
     /// Takes a record.
     pub(super) fn take(&mut self, at: EventTime, channel: u32, bytes: Vec<u8>) {
         let record = AskedRecord { at, bytes: bytes.into(), types: PhantomData };
+        self.flow.on_record(self.waiting.len());
         // A record that is late already holds nothing back.
         self.hold(record, None, channel, at.max(self.clock));
     }
@@ -248,7 +271,8 @@ impl<T: Record> Requests<T> {
     ) {
         self.last += 1;
         self.bytes += record.bytes.len() + OVERHEAD;
-        let held = Held { record, saved, floor, channel, answer: None, put_off: None };
+        let held =
+            Held { record, saved, floor, channel, answer: None, put_off: None, gave_way: None };
         self.held.insert(self.last, held);
         self.floors.insert((floor, self.last));
         self.waiting.push_back(self.last);
@@ -316,6 +340,10 @@ impl<T: Record> Requests<T> {
             is_last: self.ask.retries == 0,
             service: Arc::clone(&self.ask.service),
         };
+        if self.asked.is_empty() && self.failed_in_a_row == 0 {
+            self.flow.on_first_request(now);
+        }
+        self.flow.on_request(now, self.asked.len());
         let token = io.ask(request.clone());
         let open = Open { number, request, asked_at: now, answers: 0, is_put_off: false };
         self.asked.insert(token, open);
@@ -344,10 +372,12 @@ impl<T: Record> Requests<T> {
         now: Time,
         io: &mut IoQueue,
     ) -> Answered {
+        self.flow.on_request(now, self.asked.len());
         let Some(mut open) = self.asked.remove(&token) else { return Answered::Done };
         let reason = match result {
             Ok(answer) => {
                 let answer = Blob::from(answer);
+                self.flow.on_answer(now, now.since(open.asked_at), self.is_silent());
                 if self.is_silent() {
                     self.works_since = now;
                 }
@@ -371,6 +401,10 @@ impl<T: Record> Requests<T> {
             let (at, failures) = (now + pause(open.request.failures), open.request.failures + 1);
             return self.repeat(token, open, failures, at);
         }
+        if self.gives_way(&open) {
+            self.waiting.push_back(open.number);
+            return Answered::Done;
+        }
         if !self.waits_for_service(&open, now) {
             self.finish(open.number, Err(reason));
             return Answered::Done;
@@ -392,6 +426,18 @@ impl<T: Record> Requests<T> {
         let request = IoRequest::Ask(open.request.clone()).into();
         self.asked.insert(token, open);
         Answered::Again { request, at }
+    }
+
+    /// True if a record whose tries are used up lets others try first. With few requests at once,
+    /// too few have failed so far to tell an outage from a bad record.
+    fn gives_way(&mut self, open: &Open) -> bool {
+        let is_open = !self.patience.is_zero() && !self.is_silent() && self.answers == open.answers;
+        let is_untried = |number| self.held.get(number).is_some_and(|it| it.gave_way.is_none());
+        if !is_open || !self.waiting.iter().any(is_untried) {
+            return false;
+        }
+        let held = self.held.get_mut(&open.number);
+        held.is_some_and(|held| *held.gave_way.get_or_insert(self.answers) == self.answers)
     }
 
     /// True if a record whose tries are used up is not to blame, because the service has answered

@@ -1,0 +1,61 @@
+//! Which input a task takes next, and when it takes none because its operator waits for a service.
+
+use super::Task;
+use super::input::Input;
+use crate::fault::{Fault, Faults, Rare};
+use crate::limits::{ASKED_BYTES_BEFORE_BARRIER_MAX, ASKED_BYTES_MAX, CHANNEL_IN_FLIGHT_TARGET};
+use crate::message::Item;
+use crate::time::{Duration, Time};
+
+/// After this time in a queue, a barrier no longer waits for a service: the task takes the records
+/// in front of it. They are late by then, so their sender narrows its window. If they were taken at
+/// once, it would widen the window with each epoch.
+const BARRIER_WAIT_MAX: Duration = CHANNEL_IN_FLIGHT_TARGET.saturating_mul(3);
+
+impl<F: Faults> Task<F> {
+    /// The next input that has an item and is not blocked.
+    pub(super) fn next_input(&mut self, now: Time) -> Option<usize> {
+        let is_saturated = self.saturated_until(now).is_some();
+        let waits = is_saturated && self.gate.has_barrier();
+        self.barrier_since = waits.then(|| self.barrier_since.unwrap_or(now));
+        let is_overdue = self.barrier_since.is_some_and(|since| now >= since + BARRIER_WAIT_MAX);
+        let takes_input = self.has_memory_for_input();
+        let skipped = F::choose(Rare::NextInput, 1, &[0; 7]);
+        let may_pass = |input, channel: &Input| {
+            let is_due = match channel.queue.front() {
+                // The barrier would have to complete the flush of the last one at once, and the
+                // thread would wait.
+                Some(Item::Barrier(_)) => !self.large.holds_barriers(),
+                Some(Item::Batch(_)) => !is_saturated || is_overdue && channel.has_barrier(),
+                _ => true,
+            };
+            is_due && !self.alignment.is_blocked(input)
+        };
+        takes_input.then(|| self.gate.next_channel(skipped, may_pass))?
+    }
+
+    fn saturated_until(&self, now: Time) -> Option<Time> {
+        self.logic.saturated_until().filter(|at| *at > now && !F::has(Fault::AskWithoutFlowControl))
+    }
+
+    /// When a saturated task takes records although its service has not answered.
+    pub(super) fn intake_deadline(&self, now: Time) -> Option<Time> {
+        let until = self.saturated_until(now)?;
+        let overdue = self.barrier_since.map(|since| since + BARRIER_WAIT_MAX);
+        Some(overdue.filter(|at| *at > now).map_or(until, |at| at.min(until)))
+    }
+
+    /// False if its operator holds too much for a service that does not answer. Records in front of
+    /// a barrier have more room, so that the epoch does not wait.
+    fn has_memory_for_input(&self) -> bool {
+        let held = self.logic.held_bytes();
+        held == 0
+            || held < F::choose(Rare::AskedBytes, ASKED_BYTES_MAX, &[1])
+            || held < ASKED_BYTES_BEFORE_BARRIER_MAX && self.has_barrier()
+    }
+
+    /// True if an input has the barrier of an epoch that the task has not begun.
+    pub(super) fn has_barrier(&self) -> bool {
+        self.alignment.last_open().is_some() || self.gate.has_barrier()
+    }
+}
