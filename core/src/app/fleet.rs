@@ -26,6 +26,8 @@ pub(super) struct Fleet {
     up: BTreeMap<ExecutorId, Up>,
     /// Executors that are lost for good.
     lost: BTreeSet<ExecutorId>,
+    /// Executors that the leader wants back. They are the last to get a seat.
+    leaving: BTreeSet<ExecutorId>,
     seats: Vec<Option<ExecutorId>>,
     /// When the wait for executors ends; none if it has ended.
     until: Option<Time>,
@@ -48,6 +50,7 @@ impl Fleet {
             granted: None,
             up: BTreeMap::new(),
             lost: BTreeSet::new(),
+            leaving: BTreeSet::new(),
             seats: vec![None; wanted.max(1) as usize],
             until: None,
             executors_wait,
@@ -57,6 +60,10 @@ impl Fleet {
 
     pub(super) fn set_granted(&mut self, granted: BTreeSet<ExecutorId>) {
         self.granted = Some(granted);
+    }
+
+    pub(super) fn set_leaving(&mut self, leaving: &BTreeSet<ExecutorId>) {
+        self.leaving.clone_from(leaving);
     }
 
     /// The link with an executor is up; false if this was known.
@@ -96,7 +103,8 @@ impl Fleet {
     /// Gives the free seats to executors without one, in the order of their ids.
     fn sit_down(&mut self) {
         let sits = |executor: &ExecutorId| self.seats.contains(&Some(*executor));
-        let standing: Vec<_> = self.usable_executors().filter(|executor| !sits(executor)).collect();
+        let mut standing: Vec<_> = self.usable_executors().filter(|it| !sits(it)).collect();
+        standing.sort_by_key(|executor| self.leaving.contains(executor));
         let vacant = self.seats.iter_mut().filter(|seat| seat.is_none());
         for (seat, executor) in vacant.zip(standing) {
             *seat = Some(executor);

@@ -16,6 +16,9 @@ use crate::time::Duration;
 /// The first version of the protocol that has autoscaling.
 pub const AUTOSCALING_SINCE: u16 = 14;
 
+/// The first version of the protocol in which apps give executors back, and can be held.
+pub(crate) const ALLOWANCE_SINCE: u16 = 15;
+
 /// The fewest and the most executors of an app that follows its load. It is written as `2..16`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -77,6 +80,20 @@ pub struct Demand {
     pub spare: BTreeSet<ExecutorId>,
     /// Its last decision, and how many it has made.
     pub decision: Option<(u64, Decision)>,
+}
+
+/// What the leader allows an app with a range.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Allowance {
+    /// True while an operator holds the app at its size.
+    pub(crate) is_held: bool,
+    /// The executors that it can have, if the cluster has no room for all that it wants.
+    pub(crate) room: Option<u32>,
+    /// The executors that it has to give back.
+    pub(crate) leaving: BTreeSet<ExecutorId>,
+    /// Who needs their room, in words.
+    pub(crate) needed_by: String,
 }
 
 /// A decision of the autoscaler.

@@ -77,7 +77,7 @@ impl HealthStatus {
     /// What it says to people.
     pub(crate) fn texts(&mut self) -> impl Iterator<Item = &mut String> {
         let lost = self.removed.iter_mut().filter_map(|(_, removal)| match removal {
-            Removal::Moved(_) => None,
+            Removal::Moved(_) | Removal::Released => None,
             Removal::Lost(why) => Some(why),
         });
         self.shunned.values_mut().chain(lost)
@@ -91,6 +91,8 @@ pub enum Removal {
     Moved(NodeId),
     /// It was given up, for this reason.
     Lost(String),
+    /// Its app has scaled down. A peer knows this since version 15 of the protocol.
+    Released,
 }
 
 /// A process of an app has waited for something for a while.

@@ -18,8 +18,9 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+pub(crate) use autoscaling::ALLOWANCE_SINCE;
 pub use autoscaling::{
-    AUTOSCALING_SINCE, AutoscaledApp, AutoscalingStatus, Decision, Demand, ExecutorRange,
+    AUTOSCALING_SINCE, Allowance, AutoscaledApp, AutoscalingStatus, Decision, Demand, ExecutorRange,
 };
 pub use earlier::{EarlierVersions, FoundEpoch};
 pub use health::{Complaint, HealthMessage, HealthStatus, Removal};
@@ -239,11 +240,14 @@ pub enum ControlMessage {
         /// The executors that it asks for.
         demand: Box<Demand>,
     },
-    /// The leader's answer to that, unless the app is being stopped or replaced.
+    /// The leader's answer to that, unless the app is being stopped, replaced or held.
     MayScale {
         /// How many workers are alive.
         workers: u32,
     },
+    /// The leader sends this before that answer, or in its place. A peer knows it since version 15
+    /// of the protocol.
+    Allowance(Allowance),
 }
 
 impl ControlMessage {
@@ -257,9 +261,16 @@ impl ControlMessage {
     /// The first version of the protocol that has [`Self::OriginReport`].
     pub const ORIGIN_SINCE: u16 = 11;
 
-    /// The report that a process of an earlier version gets in place of this one; none if it gets
+    /// The message that a process of an earlier version gets in place of this one; none if it gets
     /// the message as it is.
     pub(crate) fn for_earlier(&self, version: u16) -> Option<Self> {
+        if let Self::Reply { id, reply: Reply::Health(health) } = self
+            && version < ALLOWANCE_SINCE
+        {
+            let mut health = health.clone();
+            health.removed.retain(|(_, removal)| *removal != Removal::Released);
+            return Some(Self::Reply { id: *id, reply: Reply::Health(health) });
+        }
         if let Self::DemandReport { report, records, trouble, found, .. } = self
             && version < AUTOSCALING_SINCE
         {
@@ -491,6 +502,15 @@ pub enum Request {
     /// Let this master vote, in place of a lost one at its address. The masters refuse until a
     /// majority has stored that it votes.
     ClaimVote(VoteClaim),
+    /// Keep an app with a range, and its later versions, at the present size, or end that.
+    Hold {
+        /// The app.
+        app: AppId,
+        /// True to hold it, false to let it follow its load again.
+        holds: bool,
+    },
+    /// Say which running apps are held.
+    Held,
 }
 
 impl Request {
@@ -500,6 +520,7 @@ impl Request {
     pub const fn since(&self) -> u16 {
         match self {
             Self::ClaimVote(_) => quorum::CLAIMS_SINCE,
+            Self::Hold { .. } | Self::Held => ALLOWANCE_SINCE,
             Self::Autoscaling => AUTOSCALING_SINCE,
             Self::Health => 13,
             Self::CallOff { .. } => 9,
@@ -550,6 +571,8 @@ pub enum Reply {
     Health(HealthStatus),
     /// The answer to [`Request::Autoscaling`].
     Autoscaling(AutoscalingStatus),
+    /// The answer to [`Request::Held`].
+    Held(BTreeSet<AppId>),
 }
 
 /// What the masters know about an app.

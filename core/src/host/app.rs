@@ -370,6 +370,9 @@ impl<F: Faults> AppProcess<F> {
                     changes.into_iter().for_each(|change| self.on_change(now, change, out));
                 }
                 (Peer::Node(_), ControlMessage::Successor) => self.expect_successor(now),
+                (Peer::Node(_), ControlMessage::Allowance(allowance)) => {
+                    self.app_master.on_allowance(now, allowance, &mut self.effects);
+                }
                 (Peer::Node(_), ControlMessage::MayScale { workers }) => {
                     self.app_master.on_may_scale(now, workers, &mut self.effects);
                 }

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use super::process::ProcessEffect;
 use super::sockets::{Sockets, write_effect};
 use crate::control::health::HEALTH_SINCE;
-use crate::control::{AUTOSCALING_SINCE, Address, ControlMessage, Peer};
+use crate::control::{ALLOWANCE_SINCE, AUTOSCALING_SINCE, Address, ControlMessage, Peer};
 use crate::id::ConnectionId;
 use crate::limits::{
     CONTROL_QUEUE_MAX, DIAL_BACKOFF, GRACE, MESSAGE_BYTES_MAX_V2, PING_INTERVAL, SILENCE_MAX,
@@ -136,6 +136,7 @@ impl Control {
         let since = match message {
             ControlMessage::Successor => Some(ControlMessage::SUCCESSOR_SINCE),
             ControlMessage::MayScale { .. } => Some(AUTOSCALING_SINCE),
+            ControlMessage::Allowance(_) => Some(ALLOWANCE_SINCE),
             ControlMessage::Health(_) => Some(HEALTH_SINCE),
             _ => None,
         };

@@ -440,6 +440,9 @@ impl<F: Faults> NodeProcess<F> {
             MasterEffect::Send { message: ControlMessage::AppOrders(orders), .. } => {
                 name_nodes(&mut orders.waiting, address);
             }
+            MasterEffect::Send { message: ControlMessage::Allowance(allowance), .. } => {
+                name_nodes(&mut allowance.needed_by, address);
+            }
             _ => {}
         }
     }

@@ -36,7 +36,8 @@ use crate::id::AppTerm;
 /// [`Request::Health`](crate::control::Request::Health), and tasks read state in an LSM tree. With
 /// version 14, sinks show their [last records](crate::tail), and apps
 /// [ask for executors](crate::control::Demand). With version 15, tasks read SST files whose
-/// entries share their keys, and masters [claim their votes](crate::control::VoteClaim).
+/// entries share their keys, masters [claim their votes](crate::control::VoteClaim), and apps
+/// [give executors back](crate::control::Allowance).
 ///
 /// [`Request::CallOff`]: crate::control::Request::CallOff
 /// [`Request::Forget`]: crate::control::Request::Forget

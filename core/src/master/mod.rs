@@ -465,6 +465,10 @@ impl<F: Faults> Master<F> {
                 let status = leader.autoscaling_status(now, state, voters);
                 reply(from, id, Reply::Autoscaling(status), said);
             }
+            Request::Held => {
+                let held = state.running().filter(|(_, app)| state.is_held(app));
+                reply(from, id, Reply::Held(held.map(|(app, _)| app).collect()), said);
+            }
             Request::Input { job, nodes } => {
                 leader.note_input(job, nodes);
                 reply(from, id, Reply::Done, said);
@@ -472,6 +476,7 @@ impl<F: Faults> Master<F> {
             Request::Submit(_)
             | Request::Wish { .. }
             | Request::Drain { .. }
+            | Request::Hold { .. }
             | Request::Forget { .. }
             | Request::Restart { .. }
             | Request::Update { .. }

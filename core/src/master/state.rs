@@ -11,6 +11,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::quorum::Replicated;
 use crate::control::{Address, AppOutcome, AppSpec, ProcessId, Resources, Role, Wish};
@@ -34,7 +35,8 @@ pub struct State {
     pub apps: Numbered<App>,
     /// The workers that have reported. Those that are silent for long and have no work are removed.
     pub workers: Removable<NodeId, Register<WorkerRecord>>,
-    /// Workers that are drained: they get no work, also after a restart.
+    /// Workers that are drained: they get no work, also after a restart. It also has the
+    /// [`App::hold_key`] of each app that is held at its size.
     pub drains: Removable<NodeId, ()>,
     /// Requests that were carried out and that a later request can undo, in their order. If such a
     /// request is repeated, or a copy of it arrives late, it changes nothing. Updates of apps that
@@ -155,6 +157,11 @@ impl State {
         self.done.iter().any(|(_, done)| *done.get() == request)
     }
 
+    /// True if an operator holds an app at its size.
+    pub(crate) fn is_held(&self, app: &App) -> bool {
+        self.drains.contains(&app.hold_key())
+    }
+
     /// The binaries of all apps, each with the first nodes that have got it.
     #[must_use]
     pub fn binaries(&self) -> BTreeMap<&[u8], BTreeSet<NodeId>> {
@@ -215,6 +222,14 @@ impl App {
     /// there each replacement skips a number, and the gaps count the restarts.
     pub(crate) fn replacement_number(&self, next: u64) -> u64 {
         next + u64::from(self.spec().range().is_some() && self.executors.gone().count() < GAPS_MAX)
+    }
+
+    /// What stands for the app and all of its versions in [`State::drains`] while they are held.
+    ///
+    /// The stored format has no field for that, and masters of earlier versions have to keep it
+    /// during an upgrade. They take it for a node that they do not know.
+    pub(crate) fn hold_key(&self) -> NodeId {
+        NodeId(xxh3_64(self.spec().state.as_bytes()))
     }
 
     /// How it has ended; none before that.

@@ -37,6 +37,7 @@ export type AppHistory = {
   busy_most?: (number | null)[];
   bytes_in_per_second: (number | null)[];
   clock_lag_seconds: (number | null)[];
+  executors?: (number | null)[];
   latency_p99_seconds: (number | null)[];
   processor: string | null;
   queue_bytes: (number | null)[];
@@ -115,6 +116,13 @@ export type AppWhy = {
   text: string;
   windows: OpenWindow[];
 };
+export type Applied = {
+  action: ApplyAction;
+  app: Submitted;
+  differences: string[];
+  preview: ChangePreview | null;
+};
+export type ApplyAction = "submit" | "resume" | "update" | "scale" | "nothing" | "wait";
 export type Audit = {
   checked: number;
   duplicates: number;
@@ -123,6 +131,7 @@ export type Audit = {
 export type AutoscaledApp = {
   app: number;
   decisions: ScalingDecision[];
+  held?: boolean;
   max: number;
   min: number;
   wanted: number;
@@ -234,6 +243,7 @@ export type Finding = {
 export type FolderSeen = {
   error: string | null;
   folder: string;
+  hidden_by: string | null;
 };
 export type Halt = {
   cause: HaltCause;
@@ -251,7 +261,7 @@ export type Incident = {
   process: string | null;
   text: string;
 };
-export type IncidentKind = "exit" | "roll_back" | "action" | "leader" | "unknown";
+export type IncidentKind = "exit" | "roll_back" | "action" | "leader" | "autoscaling" | "unknown";
 export type Incidents = {
   incidents: Incident[];
   missing: string[];

@@ -256,7 +256,7 @@ function header({ watch, summary, view, committed }) {
               ? summary.executors
               : `${summary.executors_running} of ${summary.executors}`,
           ),
-      scaled && fact("Range", `${scaled.min} to ${scaled.max}`),
+      scaled && fact("Range", `${scaled.min} to ${scaled.max}${scaled.held ? ", held" : ""}`),
       store.isJob ? null : fact("Restarts", summary.restarts),
       began ? fact(store.isJob ? "Started" : "Submitted", began) : null,
       summary.ended_at ? fact("Ended", when(summary.ended_at)) : null,

@@ -1,6 +1,6 @@
 /** What an app or a processor did in the last two hours, also in earlier versions of the app. */
 
-import { bytes, percent, rate, seconds } from "../base/format.js";
+import { bytes, count, percent, rate, seconds } from "../base/format.js";
 import { Poll } from "../base/poll.js";
 import { keep, place } from "../base/route.js";
 import { redraw, store } from "../base/store.js";
@@ -23,6 +23,7 @@ import { Lineage } from "./lineage.js";
 const EVERY_MS = 5000;
 /** @type {Chart[]} */
 const CHARTS = [
+  { id: "executors", title: "Executors", format: count },
   { id: "records_in_per_second", title: "Records in", whole: "Records read", format: rate },
   { id: "records_out_per_second", title: "Records out", whole: "Records written", format: rate },
   { id: "blocked_most", title: "Held back, slowest task", format: percent, top: 1 },
@@ -120,7 +121,7 @@ export class Charts {
     const from = Math.max(begun, to - 60 * Number(span.id || MINUTES));
     const shown = CHARTS.filter(({ id }) =>
       which ? which.includes(id) : answer.figures(id).some((it) => it !== null),
-    );
+    ).filter(({ id }) => id !== "executors" || watch.autoscaling);
     return [
       this.hasSpans &&
         h(

@@ -23,6 +23,7 @@ const KINDS = new Map([
   ["exit", { state: "failed", word: "process ended" }],
   ["roll_back", { state: "cause", word: "rolled back" }],
   ["action", { state: "runs", word: "action" }],
+  ["autoscaling", { state: "runs", word: "autoscaling" }],
   ["leader", { state: "waits", word: "new leader" }],
 ]);
 /** @param {Incident} it @returns {{state: State, word: string}} */
@@ -129,7 +130,8 @@ export class IncidentList {
     if (this.made.of !== answer) {
       const list = answer?.incidents ?? [];
       const marks = list
-        .filter((it) => !it.planned)
+        // The charts mark the decisions of autoscaling themselves.
+        .filter((it) => !it.planned && it.kind !== "autoscaling")
         .map((it) => ({
           at: it.at,
           text: visible(clip(it.text, MARK_MAX)),

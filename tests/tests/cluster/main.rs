@@ -1,6 +1,7 @@
 //! Clusters of real `gear-node` processes.
 
 mod at_most_once;
+mod autoscaling;
 mod backfill;
 mod bad_input;
 mod bad_versions;

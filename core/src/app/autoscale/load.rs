@@ -26,12 +26,16 @@ const SLOWER: f64 = 1.25;
 pub(super) enum Units {
     /// It does not follow the number of executors.
     Fixed(u32),
-    /// Each belongs to one task of the source with this index.
+    /// Each belongs to one task of the source with this index. The task that has most has `most`,
+    /// which is more than its share if it has found new ones.
     Partitions {
         source: usize,
         count: u32,
+        most: u32,
     },
     KeyGroups(u32),
+    /// Its tasks get the records in turn, so none of them is hot.
+    RoundRobin,
     Records,
 }
 
@@ -41,10 +45,25 @@ pub(super) struct ProcessorLoad {
     pub(super) uid: String,
     pub(super) units: Units,
     pub(super) is_sink: bool,
-    /// The threads that all of its tasks keep busy.
+    /// The threads that all of its tasks keep busy. A task that uses all of its requests to a
+    /// service counts as busy, too.
     pub(super) busy: f64,
     /// Records a second, by task.
     pub(super) rates: Vec<f64>,
+}
+
+/// A place where records can pile up: a source, or an operator that asks a service.
+#[derive(Clone, Debug, Default)]
+pub(super) struct InputLoad {
+    pub(super) uid: String,
+    pub(super) is_service: bool,
+    /// Records a second that the source has read, or about which the service has answered.
+    pub(super) rate: f64,
+    /// A task of the source has hardly ever found its input empty. For a service: it does not
+    /// answer, or the operator still holds the records of such a time.
+    pub(super) is_pressed: bool,
+    /// The records that wait there or in front of it; none if a source does not count them.
+    pub(super) lag: Option<f64>,
 }
 
 /// What an app has done in about a second, or the mean of several such samples.
@@ -55,12 +74,8 @@ pub(super) struct Load {
     pub(super) executors: u32,
     /// The share of its time for which each executor has worked.
     pub(super) busy: Vec<f64>,
-    /// Records a second that all sources have read.
-    pub(super) rate: f64,
-    /// A task of a source has hardly ever found its input empty.
-    pub(super) is_pressed: bool,
-    /// Unread records; none unless each source that is behind counts them.
-    pub(super) lag: Option<f64>,
+    /// Each is judged by itself, because their records can differ much in cost.
+    pub(super) inputs: Vec<InputLoad>,
     /// A task has waited for its state for a good part of the time.
     pub(super) is_cold: bool,
     /// The fewest executors whose memory is twice the state.
@@ -82,10 +97,13 @@ impl ProcessorLoad {
     /// The largest share that one of this many executors gets without skew.
     fn even_share(&self, executors: u32) -> f64 {
         match self.units {
+            Units::Partitions { count, most, .. } if executors as usize == self.rates.len() => {
+                f64::from(most) / f64::from(count)
+            }
             Units::Fixed(count) | Units::Partitions { count, .. } | Units::KeyGroups(count) => {
                 f64::from(count.div_ceil(executors)) / f64::from(count)
             }
-            Units::Records => 1.0 / f64::from(executors),
+            Units::RoundRobin | Units::Records => 1.0 / f64::from(executors),
         }
     }
 
@@ -96,7 +114,11 @@ impl ProcessorLoad {
         let excess = most - expected;
         let is_chance =
             excess * excess * samples as f64 <= SKEW_DEVIATIONS * SKEW_DEVIATIONS * expected;
-        if is_chance || most <= SKEW_MIN * expected { 0.0 } else { excess / all / (1.0 - even) }
+        if is_chance || self.units == Units::RoundRobin || most <= SKEW_MIN * expected {
+            0.0
+        } else {
+            excess / all / (1.0 - even)
+        }
     }
 
     /// Its work on the busiest of this many executors, if the share `hot` does not divide.
@@ -114,7 +136,8 @@ impl Load {
             mean.samples += 1;
             let weight = 1.0 / mean.samples as f64;
             let add = |(mean, next): (&mut f64, &f64)| *mean += (next - *mean) * weight;
-            add((&mut mean.rate, &sample.rate));
+            let rates = mean.inputs.iter_mut().zip(&sample.inputs);
+            rates.for_each(|(mean, next)| add((&mut mean.rate, &next.rate)));
             mean.busy.iter_mut().zip(&sample.busy).for_each(add);
             for (mean, next) in mean.processors.iter_mut().zip(&sample.processors) {
                 add((&mut mean.busy, &next.busy));
@@ -160,6 +183,14 @@ impl Load {
         profits.max_by(|one, other| one.0.total_cmp(&other.0)).map_or(self.executors, |it| it.1)
     }
 
+    /// The fewest executors, up to this many, that bring enough more than the present ones.
+    pub(super) fn next_gain(&self, most: u32) -> Option<u32> {
+        let speedup_of = self.speedups();
+        let price = MARGINAL_GAIN_MIN * speedup_of(1);
+        let pays = |it: &u32| speedup_of(*it) - 1.0 >= price * f64::from(it - self.executors);
+        (self.executors + 1..=most).find(pays)
+    }
+
     /// What keeps even this many executors from being faster.
     pub(super) fn limit(&self, executors: u32) -> Option<Limit> {
         let peak = |it: &&ProcessorLoad| it.peak(executors, it.hot_share(self.samples));
@@ -172,7 +203,7 @@ impl Load {
                 let task = worst.rates.iter().position(|rate| *rate >= most)?;
                 Some(Limit::HotTask { uid, task, share: most / worst.rate() })
             }
-            Units::Partitions { source, count } if count <= executors => {
+            Units::Partitions { source, count, .. } if count <= self.executors => {
                 Some(Limit::Partitions { uid: self.processors[source].uid.clone(), count })
             }
             _ => None,

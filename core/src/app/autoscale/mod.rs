@@ -24,7 +24,7 @@ use super::fleet::{EXECUTORS_WAIT, Fleet};
 use super::master::{AppMaster, notice};
 use crate::backoff::Backoff;
 use crate::checkpoint::plan::AppPlan;
-use crate::control::{Decision, Demand, ExecutorRange};
+use crate::control::{Allowance, Decision, Demand, ExecutorRange};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::id::{Attempt, ExecutorId, ProcessorId};
@@ -55,6 +55,8 @@ pub(super) struct Autoscaler {
     sampled: Attempt,
     /// How many workers the leader has named last.
     workers: u32,
+    /// None if the leader is of an earlier version.
+    allowance: Option<Allowance>,
     supply: Supply,
     /// The executors before and after the step that is under way.
     step: Option<(u32, u32)>,
@@ -91,6 +93,10 @@ impl Autoscaler {
         Some(self.policy.as_ref()?.wanted().max(self.executors(plan)).max(from).max(to))
     }
 
+    fn is_held(&self) -> bool {
+        self.allowance.as_ref().is_some_and(|it| it.is_held)
+    }
+
     fn say(&mut self, now: Time, reason: Reason, out: &mut Vec<Effect>) {
         if self.last.as_ref().is_none_or(|last| !reason.repeats(&last.reason)) {
             notice(Level::Info, format!("autoscaling: {reason}"), out);
@@ -99,33 +105,53 @@ impl Autoscaler {
         }
     }
 
-    /// The number of executors to step to now, if the app has tasks for `from`.
+    /// The number of executors to step to now, if the app has tasks for `from`, on those in `used`.
     fn next_step(
         &mut self,
         now: Time,
         from: u32,
+        used: &BTreeSet<ExecutorId>,
         fleet: &Fleet,
         out: &mut Vec<Effect>,
     ) -> Option<u32> {
         if now < self.not_before {
             return None;
         }
-        let (wanted, room) =
-            (self.policy.as_ref()?.wanted(), fleet.usable_executors().count() as u32);
+        let allowance = self.allowance.clone().unwrap_or_default();
+        let staying = fleet.usable_executors().filter(|it| !allowance.leaving.contains(it));
+        let (wanted, room) = (self.policy.as_ref()?.wanted(), staying.count() as u32);
         if (wanted, room) != (self.supply.wanted, self.supply.room) {
             self.supply = Supply { wanted, room, since: now };
         }
         let to = self.range.clamp(wanted.min(room));
+        if to <= from && !allowance.leaving.is_disjoint(used) {
+            // Tasks move only with a step, so one more executor may have to go for a while.
+            let (to, to_whom) = (self.range.clamp(to.min(from - 1)), allowance.needed_by);
+            return (to < from).then(|| {
+                self.say(now, Reason::Yields { from, to, to_whom }, out);
+                to
+            });
+        }
         if room < wanted {
-            let wait = if fleet.is_unheard() { EXECUTORS_WAIT } else { GRANT_WAIT };
+            let granted = if self.allowance.is_some() { allowance.room } else { Some(room) };
+            let is_starting = fleet.is_unheard() || granted.is_none();
+            let wait = if is_starting { EXECUTORS_WAIT } else { GRANT_WAIT };
             if now.since(self.supply.since) < if room < from { SHARING_MAX } else { wait } {
                 return None;
             }
-            self.say(now, Reason::LacksRoom { wanted, room }, out);
+            let reason = match granted.filter(|granted| *granted < wanted) {
+                Some(room) => Reason::LacksRoom { wanted, room },
+                None => Reason::Starting { wanted, started: room },
+            };
+            self.say(now, reason, out);
         } else if to > from
-            && matches!(self.last, Some(LastDecision { reason: Reason::LacksRoom { .. }, .. }))
+            && let Some(LastDecision { reason, .. }) = &self.last
+            && matches!(
+                reason,
+                Reason::LacksRoom { .. } | Reason::Starting { .. } | Reason::Yields { .. }
+            )
         {
-            self.say(now, Reason::HasRoom { from, to }, out);
+            self.say(now, Reason::HasStarted { from, to }, out);
         }
         (to != from).then_some(to)
     }
@@ -155,6 +181,7 @@ impl<F: Faults> AppMaster<F> {
             sampler: Sampler::default(),
             sampled: Attempt::default(),
             workers: 0,
+            allowance: None,
             supply: Supply { wanted: 0, room: 0, since: Time::ZERO },
             step: None,
             failures: 0,
@@ -178,19 +205,36 @@ impl<F: Faults> AppMaster<F> {
         Some(Demand { wanted, spare: spare.collect(), decision })
     }
 
-    /// True if the app has more executors than it wants, and this one has no task.
+    /// True if the app has more executors than seats, and this one has no task.
     pub(crate) fn is_released(&self, executor: ExecutorId) -> bool {
-        let wanted = self.autoscaler.as_ref().and_then(|it| it.wanted(&self.plan));
+        let seats = self.autoscaler.as_ref().map(|it| it.executors(&self.plan));
         let has = self.fleet.as_ref().map_or(0, |fleet| fleet.usable_executors().count() as u32);
-        wanted.is_some_and(|wanted| has > wanted)
+        seats.is_some_and(|seats| has > seats)
             && self.is_calm()
             && !self.tasks.placement.values().any(|it| *it == executor)
+    }
+
+    pub(crate) fn on_allowance(&mut self, now: Time, allowance: Allowance, out: &mut Vec<Effect>) {
+        let (Some(scaler), Some(fleet)) = (&mut self.autoscaler, &mut self.fleet) else { return };
+        fleet.set_leaving(&allowance.leaving);
+        let (was_held, executors) = (scaler.is_held(), scaler.executors(&self.plan));
+        let is_held = scaler.allowance.insert(allowance).is_held;
+        if is_held && let Some(policy) = &mut scaler.policy {
+            policy.hold_at(executors);
+            if scaler.step.is_none() {
+                scaler.say(now, Reason::Held(executors), out);
+            }
+        } else if was_held && !is_held {
+            scaler.say(now, Reason::Released, out);
+        }
     }
 
     /// The leader allows a step, and has this many workers. Only this begins one: without a leader
     /// that grants executors, an app that has shrunk could not grow again.
     pub(crate) fn on_may_scale(&mut self, now: Time, workers: u32, out: &mut Vec<Effect>) {
         let Some(scaler) = &mut self.autoscaler else { return };
+        // Only a leader of an earlier version allows a step without having ended the hold.
+        scaler.allowance.take_if(|it| it.is_held);
         if workers > core::mem::replace(&mut scaler.workers, workers) {
             scaler.policy.iter_mut().for_each(Policy::on_node_joined);
         }
@@ -199,7 +243,7 @@ impl<F: Faults> AppMaster<F> {
 
     /// Takes the metrics of an executor.
     pub(crate) fn on_figures(&mut self, now: Time, report: &ProcessFigures, out: &mut Vec<Effect>) {
-        let is_calm = self.autoscaler.is_some() && self.is_calm();
+        let is_calm = self.autoscaler.as_ref().is_some_and(|it| !it.is_held()) && self.is_calm();
         let (Some(scaler), Some(run)) = (&mut self.autoscaler, &self.run) else { return };
         let executors = scaler.executors(&self.plan);
         let Autoscaler { followers, memory, policy: Some(policy), sampler, sampled, .. } = scaler
@@ -226,7 +270,8 @@ impl<F: Faults> AppMaster<F> {
             return;
         };
         let from = scaler.executors(&self.plan);
-        let Some(to) = scaler.next_step(now, from, fleet, out) else { return };
+        let used = self.tasks.placement.values().copied().collect();
+        let Some(to) = scaler.next_step(now, from, &used, fleet, out) else { return };
         scaler.step = Some((from, to));
         self.scaling.begin_resize::<F>(now, &scaler.followers, to, &self.plan);
         self.call_coordinator(out, |coordinator, _| coordinator.hold());
@@ -242,9 +287,7 @@ impl<F: Faults> AppMaster<F> {
             return;
         };
         let executors = scaler.executors(&self.plan);
-        // The state may have fewer key groups than the job asks for.
-        let range = ExecutorRange { max: scaler.range.clamp(run.key_groups), ..scaler.range };
-        scaler.policy.get_or_insert_with(|| Policy::new(range, executors));
+        scaler.policy.get_or_insert_with(|| Policy::new(scaler.range, run.key_groups, executors));
         if scaler.step.is_some() || !F::has(Fault::SeatsFromSpec) {
             fleet.resize(executors);
         }

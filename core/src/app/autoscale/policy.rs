@@ -4,8 +4,8 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
-use super::load::Load;
-use super::reason::Reason;
+use super::load::{InputLoad, Load};
+use super::reason::{Limit, Reason};
 use crate::control::ExecutorRange;
 use crate::fault::{Fault, Faults};
 
@@ -43,32 +43,73 @@ const SHRINKS_TO: f64 = 0.85;
 /// A step up has gained too little.
 #[derive(Clone, Copy, Debug)]
 struct Ceiling {
+    /// The input that was behind, and its rate.
+    input: usize,
     rate: f64,
     wait: usize,
     until: usize,
 }
 
+/// An input that is behind.
+#[derive(Clone, Copy, Debug)]
+struct Backlog {
+    /// Its place in [`Load::inputs`].
+    input: usize,
+    /// The records that are read in a second, those that wait, and how many more in each second.
+    rate: f64,
+    lag: Option<f64>,
+    growth: f64,
+}
+
+impl Backlog {
+    /// How many times as fast as it is read the input comes.
+    fn arrival(self) -> f64 {
+        1.0 + self.growth / self.rate
+    }
+
+    /// How many times as fast the app should be; none if the lag is not known.
+    fn needed_speedup(self) -> Option<f64> {
+        self.lag.map(|lag| (self.arrival() + lag / self.rate / CATCHES_UP_WITHIN) / BUSY_TARGET)
+    }
+
+    fn vanishes(self) -> bool {
+        self.lag.is_some_and(|lag| lag + VANISHES_WITHIN * self.growth <= 0.0)
+    }
+
+    /// Orders the inputs of an app: the greatest one decides its size.
+    fn urgency(self) -> f64 {
+        match self.needed_speedup() {
+            _ if self.vanishes() => -1.0,
+            _ if self.rate <= 0.0 => 0.0,
+            needed => needed.unwrap_or(f64::MAX).max(0.0),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Policy {
     range: ExecutorRange,
+    /// The state divides among at most this many tasks.
+    key_groups: u32,
     executors: u32,
     wanted: u32,
     /// The samples so far, and those at the time when the present tasks began.
     now: usize,
     began: usize,
     is_settled: bool,
-    mean_rate: f64,
+    /// By input.
+    mean_rates: Vec<f64>,
     /// The last samples in a row in which the app was behind, and how many there were.
     behind: Vec<Load>,
     behind_for: usize,
     /// The last of these, counted from 1, in which it has read less than half of the usual.
     stalled_at: Option<usize>,
-    /// The load that has caused a step up, and the growth of its lag, until the step is judged.
-    before_step: Option<(Load, f64)>,
+    /// What has caused a step up, until the step is judged.
+    before_step: Option<(Load, Backlog)>,
     ceiling: Option<Ceiling>,
-    /// Records a second for each executor, if the last step up was not for busy threads. Each task
-    /// has its own connection or its own limit of requests, so busy time would understate the need.
-    waiting_capacity: Option<f64>,
+    /// An input and its records a second for each executor, if the last step up was not for busy
+    /// executors. Each task has its own connection, so busy time would understate the need.
+    waiting_capacity: Option<(usize, f64)>,
     /// The app was said to be behind without a remedy.
     is_limited: bool,
     /// The samples of the present period, and the executors that the last periods have needed.
@@ -82,20 +123,22 @@ fn is_busy(load: &Load) -> bool {
     load.busiest() >= BUSY_UNDER_PRESSURE
 }
 
-fn is_behind(load: &Load) -> bool {
-    load.is_pressed || load.busiest() >= BUSY_WITH_LAG && load.lag > Some(load.rate)
+fn is_behind(input: &InputLoad, load: &Load) -> bool {
+    let has_lag = !input.is_service && input.lag > Some(input.rate);
+    input.is_pressed || has_lag && load.busiest() >= BUSY_WITH_LAG
 }
 
 impl Policy {
-    pub(super) const fn new(range: ExecutorRange, executors: u32) -> Self {
+    pub(super) const fn new(range: ExecutorRange, key_groups: u32, executors: u32) -> Self {
         Self {
             range,
+            key_groups,
             executors,
             wanted: executors,
             now: 0,
             began: 0,
             is_settled: false,
-            mean_rate: 0.0,
+            mean_rates: Vec::new(),
             behind: Vec::new(),
             behind_for: 0,
             stalled_at: None,
@@ -121,6 +164,13 @@ impl Policy {
         self.period.clear();
     }
 
+    /// Forgets its wish, and what the app has needed lately.
+    pub(super) fn hold_at(&mut self, executors: u32) {
+        (self.wanted, self.before_step, self.is_limited) = (executors, None, false);
+        self.needs.clear();
+        self.on_new_tasks();
+    }
+
     /// A step that has found the machines full is worth another try.
     pub(super) fn on_node_joined(&mut self) {
         self.ceiling.iter_mut().for_each(|ceiling| ceiling.until = self.now);
@@ -142,15 +192,20 @@ impl Policy {
         if !self.is_settled && !F::has(Fault::AutoscaleUnsettled) {
             return None;
         }
-        self.mean_rate += (load.rate - self.mean_rate) / self.now.min(FIVE_MINUTES) as f64;
-        if !is_behind(&load) {
+        self.mean_rates.resize(load.inputs.len(), 0.0);
+        for (mean, input) in self.mean_rates.iter_mut().zip(&load.inputs) {
+            *mean += (input.rate - *mean) / self.now.min(FIVE_MINUTES) as f64;
+        }
+        if !load.inputs.iter().any(|input| is_behind(input, &load)) {
             (self.behind_for, self.before_step) = (0, None);
             self.behind.clear();
             return self.add_to_period::<F>(load);
         }
         self.behind_for += 1;
         let earlier = self.stalled_at.filter(|_| self.behind_for > 1);
-        self.stalled_at = (load.rate < self.mean_rate / 2.0).then_some(self.behind_for).or(earlier);
+        let mut inputs = load.inputs.iter().zip(&self.mean_rates);
+        let stalls = inputs.any(|(it, mean)| is_behind(it, &load) && it.rate < mean / 2.0);
+        self.stalled_at = stalls.then_some(self.behind_for).or(earlier);
         if self.ceiling.is_none_or(|it| self.now >= it.until) {
             // A step down that has not begun comes too late.
             self.wanted = self.wanted.max(self.executors);
@@ -164,37 +219,76 @@ impl Policy {
         (self.behind_for >= WINDOW).then(|| self.when_behind::<F>())?
     }
 
+    /// The inputs that are behind in the last sample. `mean` is that of all samples of the window.
+    fn backlogs(&self, mean: &Load) -> Vec<Backlog> {
+        let (first, last) = (&self.behind[0], &self.behind[self.behind.len() - 1]);
+        let seconds = last.at.since(first.at).as_secs_f64().max(1.0);
+        let behind = (0..last.inputs.len()).filter(|input| is_behind(&last.inputs[*input], last));
+        let backlog = |input: usize| {
+            let InputLoad { rate, lag, .. } = mean.inputs[input];
+            let was = first.inputs.get(input).and_then(|it| it.lag);
+            let growth = lag.zip(was).map_or(0.0, |(is, was)| (is - was) / seconds);
+            Backlog { input, rate, lag, growth }
+        };
+        let mut all: Vec<_> = behind.map(backlog).collect();
+        // While one input is worked off, the others feel its back-pressure although they keep up.
+        let is_real = |it: &Backlog| {
+            let is_large = it.lag.is_none_or(|lag| lag >= it.rate);
+            is_large || it.vanishes() || last.inputs[it.input].is_service
+        };
+        if all.iter().any(is_real) {
+            all.retain(is_real);
+        }
+        all
+    }
+
     fn when_behind<F: Faults>(&mut self) -> Option<Reason> {
         self.needs.clear();
         self.period.clear();
         let load = Load::mean(&self.behind);
-        let first = &self.behind[0];
-        let seconds = load.at.since(first.at).as_secs_f64().max(1.0);
-        let growth = load.lag.zip(first.lag).map_or(0.0, |(is, was)| (is - was) / seconds);
+        let backlogs = self.backlogs(&load);
         // A step that turns the lag around has helped, even if only one partition was behind.
-        if let Some((before, grew)) = self.before_step.take_if(|it| it.0.executors < load.executors)
-            && !(grew > 0.0 && growth < 0.0)
+        if let Some((before, was)) = self.before_step.take_if(|it| it.0.executors < load.executors)
+            && let Some(is) = backlogs.iter().find(|it| it.input == was.input)
+            && !(was.growth > 0.0 && is.growth < 0.0)
             && !F::has(Fault::AutoscaleUnjudged)
-            && let Some(undone) = self.judge(&before, &load)
+            && let Some(undone) = self.judge(&before, was, &load, *is)
         {
             return Some(undone);
         }
-        self.ceiling.take_if(|it| load.rate > LIMIT_GONE * it.rate || self.now > it.until + HOUR);
+        self.ceiling.take_if(|it| {
+            let is_faster =
+                load.inputs.get(it.input).is_some_and(|now| now.rate > LIMIT_GONE * it.rate);
+            is_faster || self.now > it.until + HOUR
+        });
+        // Sources stand still behind an operator with a backlog, so their rates say nothing.
+        let is_service = |it: &Backlog| load.inputs[it.input].is_service;
+        let backlog = backlogs.into_iter().max_by(|one, other| {
+            is_service(one).cmp(&is_service(other)).then(one.urgency().total_cmp(&other.urgency()))
+        })?;
         let is_busy = is_busy(&load);
         // Only the lag can tell a rise of the input from the backlog that a stall has left.
-        let has_stalled =
-            self.stalled_at.is_some_and(|at| load.lag.is_none() || at + WINDOW > self.behind_for);
+        let has_stalled = self
+            .stalled_at
+            .is_some_and(|at| backlog.lag.is_none() || at + WINDOW > self.behind_for);
         let may_pass = !is_busy && self.waiting_capacity.is_none()
             || has_stalled
-            || load.rate < RATE_FALLEN * self.mean_rate;
+            || backlog.rate < RATE_FALLEN * self.mean_rates[backlog.input];
         if may_pass && self.behind_for < PATIENT_WINDOW
-            || load.lag.is_some_and(|lag| lag + VANISHES_WITHIN * growth <= 0.0)
+            || backlog.vanishes()
             || self.ceiling.is_some_and(|it| self.now < it.until)
         {
             return None;
         }
-        if load.rate > 0.0 {
-            return self.grow(load, growth);
+        if is_service(&backlog) && self.behind.iter().any(|it| it.inputs[backlog.input].rate <= 0.0)
+        {
+            // The beginning and the end of an outage say nothing about the rate of the service.
+            let uid = load.inputs[backlog.input].uid.clone();
+            let is_silent = backlog.rate <= 0.0 && self.behind_for >= PATIENT_WINDOW;
+            return is_silent.then(|| self.stay(Reason::CannotHelp(Limit::SilentService(uid))))?;
+        }
+        if backlog.rate > 0.0 {
+            return self.grow(load, backlog);
         }
         // Without a record, nothing says what one costs.
         self.stay(Reason::CannotHelp(load.waiting.filter(|_| !is_busy)?))
@@ -208,30 +302,29 @@ impl Policy {
         (is_new || self.behind_for.is_multiple_of(FIVE_MINUTES)).then_some(reason)
     }
 
-    /// Sizes a step for a lag that grows by this many records a second.
-    fn grow(&mut self, load: Load, growth: f64) -> Option<Reason> {
-        let (from, max, lag) = (self.executors, self.range.max, load.lag);
-        let is_busy = is_busy(&load);
-        let arrival = 1.0 + growth / load.rate;
-        let needed = lag.map(|lag| (arrival + lag / load.rate / CATCHES_UP_WITHIN) / BUSY_TARGET);
+    /// Sizes a step for a backlog.
+    fn grow(&mut self, load: Load, backlog: Backlog) -> Option<Reason> {
+        let (from, max) = (self.executors, self.range.clamp(self.key_groups));
+        let (is_busy, needed) = (is_busy(&load), backlog.needed_speedup());
         if needed.is_some_and(|speedup| speedup <= 1.0) {
             return None;
         }
-        let most = if lag.is_none() || !is_busy || self.ceiling.is_some() {
+        let most = if needed.is_none() || !is_busy || self.ceiling.is_some() {
             max.min(2 * from)
         } else {
             max
         };
         let enough = needed.map_or(most, |speedup| load.executors_for(speedup, from..=most));
-        let to = load.worthwhile(from..=enough);
-        if to == from {
-            let would_gain = load.worthwhile(from..=2 * max) > from;
-            let limit = load.limit(2 * max).filter(|_| !would_gain);
-            let limit = load.waiting.filter(|_| !is_busy && !would_gain).or(limit);
-            return self.stay(limit.map_or(Reason::AtMaximum(max), Reason::CannotHelp));
-        }
-        self.waiting_capacity = (!is_busy).then_some(load.rate / f64::from(from));
-        self.before_step = Some((load, growth));
+        let to = match (load.worthwhile(from..=enough), load.next_gain(2 * max)) {
+            (to, _) if to > from => to,
+            (_, Some(next)) if next <= max => next,
+            (_, next) => return self.stay(self.why_not_more(&load, next)),
+        };
+        self.waiting_capacity =
+            (!is_busy).then_some((backlog.input, backlog.rate / f64::from(from)));
+        let is_one_of_several = load.inputs.iter().filter(|it| !it.is_service).count() > 1;
+        let source = is_one_of_several.then(|| load.inputs[backlog.input].uid.clone());
+        self.before_step = Some((load, backlog));
         // It still waits for room, and the wish should not follow the noise.
         if self.wanted > from && f64::from(self.wanted) > SHRINKS_TO * f64::from(to) {
             return None;
@@ -240,12 +333,30 @@ impl Policy {
             self.shrink_wait = WAIT_MAX.min(2 * self.shrink_wait);
         }
         (self.wanted, self.is_limited) = (to, false);
-        Some(Reason::Grows { from, to, arrival, lag })
+        Some(Reason::Grows { from, to, source, arrival: backlog.arrival(), lag: backlog.lag })
+    }
+
+    /// Why no larger size in the range helps. `next` is the smallest one beyond it that would.
+    fn why_not_more(&self, load: &Load, next: Option<u32>) -> Reason {
+        let max = self.range.max;
+        match next {
+            Some(next) if next > self.key_groups => {
+                Reason::CannotHelp(Limit::KeyGroups(self.key_groups))
+            }
+            Some(_) if self.executors == max => Reason::AtMaximum(max),
+            Some(next) => Reason::GainsAboveMaximum { max, next },
+            None => {
+                let limit = load.waiting.clone().filter(|_| !is_busy(load));
+                Reason::CannotHelp(
+                    limit.or_else(|| load.limit(2 * max)).unwrap_or(Limit::Indivisible),
+                )
+            }
+        }
     }
 
     /// Takes back what a step up has added in vain.
-    fn judge(&mut self, before: &Load, load: &Load) -> Option<Reason> {
-        let (was, from, speedup) = (before.executors, load.executors, load.rate / before.rate);
+    fn judge(&mut self, before: &Load, then: Backlog, load: &Load, now: Backlog) -> Option<Reason> {
+        let (was, from, speedup) = (before.executors, load.executors, now.rate / then.rate);
         let disappoints = |promised: f64| speedup - 1.0 < (promised - 1.0) / 2.0;
         // Tasks that read at their own pace were all busy, however unevenly partitions were dealt.
         let promised = before.speedup(from).min(f64::from(from) / before.busy.iter().sum::<f64>());
@@ -267,8 +378,8 @@ impl Policy {
         };
         self.waiting_capacity.take_if(|_| to == was);
         let wait = self.ceiling.map_or(WAIT_MIN, |it| WAIT_MAX.min(2 * it.wait));
-        let rate = load.rate.max(before.rate);
-        self.ceiling = Some(Ceiling { rate, wait, until: self.now + wait });
+        let rate = now.rate.max(then.rate);
+        self.ceiling = Some(Ceiling { input: now.input, rate, wait, until: self.now + wait });
         (self.wanted, self.is_limited) = (to, true);
         Some(match to < from {
             true => Reason::Undoes { from, to, speedup, limit },
@@ -283,7 +394,10 @@ impl Policy {
             return None;
         }
         let (load, from) = (Load::mean(&core::mem::take(&mut self.period)), self.executors);
-        let waiting = self.waiting_capacity.map_or(0.0, |each| load.rate / each / f64::from(from));
+        let waiting = self
+            .waiting_capacity
+            .and_then(|(input, each)| Some(load.inputs.get(input)?.rate / each / f64::from(from)));
+        let waiting = waiting.unwrap_or(0.0);
         let used = load.busiest().max(waiting);
         // An executor with a hot key is above the target however many others there are.
         let speedup = (used / BUSY_TARGET).min(0.95);

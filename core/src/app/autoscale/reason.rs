@@ -20,6 +20,10 @@ pub(super) enum Limit {
         uid: String,
         tasks: u32,
     },
+    KeyGroups(u32),
+    /// Several processors have work that does not divide.
+    Indivisible,
+    SilentService(String),
     /// These leave the threads idle.
     WaitingSource(String),
     WaitingOperator(String),
@@ -33,10 +37,12 @@ pub(super) enum Limit {
 /// A decision, and what it follows from.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Reason {
-    /// Input comes `arrival` times as fast as it is read, and `lag` records wait.
+    /// Input comes `arrival` times as fast as it is read, and `lag` records wait. `source` names
+    /// the input if the app has several.
     Grows {
         from: u32,
         to: u32,
+        source: Option<String>,
         arrival: f64,
         lag: Option<f64>,
     },
@@ -53,16 +59,32 @@ pub(super) enum Reason {
     },
     CannotHelp(Limit),
     AtMaximum(u32),
+    /// No number of executors up to `max` is faster than the present one, but `next` is.
+    GainsAboveMaximum {
+        max: u32,
+        next: u32,
+    },
     KeepsMemory(u32),
     KeepsUp(u32),
     LacksRoom {
         wanted: u32,
         room: u32,
     },
-    HasRoom {
+    Starting {
+        wanted: u32,
+        started: u32,
+    },
+    HasStarted {
         from: u32,
         to: u32,
     },
+    Yields {
+        from: u32,
+        to: u32,
+        to_whom: String,
+    },
+    Held(u32),
+    Released,
     Failed {
         from: u32,
         to: u32,
@@ -101,6 +123,11 @@ impl fmt::Display for Limit {
             Self::FixedTasks { uid, tasks } => {
                 write!(f, "`{uid}` is fixed at {}", counted(*tasks, "task"))
             }
+            Self::KeyGroups(count) => {
+                write!(f, "the state has only {}", counted(*count, "key group"))
+            }
+            Self::Indivisible => write!(f, "too little of the work divides among tasks"),
+            Self::SilentService(uid) => write!(f, "`{uid}` gets no responses from its service"),
             Self::WaitingSource(uid) => write!(f, "`{uid}` waits for its server"),
             Self::WaitingOperator(uid) => write!(f, "`{uid}` waits for its service or its state"),
             Self::WaitingSink(uid) => write!(f, "the sink `{uid}` waits for its target"),
@@ -121,7 +148,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let executors = |count: &u32| counted(*count, "executor");
         match self {
-            Self::Grows { from, to, arrival, lag } => {
+            Self::Grows { from, to, source, arrival, lag } => {
                 write!(f, "{from} to {to} executors: ")?;
                 match lag {
                     None => write!(f, "the sources do not reach the end of their input"),
@@ -129,7 +156,8 @@ impl fmt::Display for Reason {
                         write!(f, "input comes {arrival:.1} times as fast as it is read")
                     }
                     Some(lag) => write!(f, "they do not catch up, and {lag:.0} records wait"),
-                }
+                }?;
+                source.iter().try_for_each(|uid| write!(f, ", at `{uid}`"))
             }
             Self::Shrinks { from, to, minutes } => {
                 write!(
@@ -148,6 +176,11 @@ impl fmt::Display for Reason {
                 "the app is behind at its maximum of {max} executors: raise that, or add a node if \
                  the machines are full"
             ),
+            Self::GainsAboveMaximum { max, next } => write!(
+                f,
+                "the app is behind, and only {next} executors would divide its work better: raise \
+                 its maximum of {max}"
+            ),
             Self::KeepsMemory(count) => {
                 write!(f, "the load is low, but the state needs the memory of {count} executors")
             }
@@ -155,9 +188,17 @@ impl fmt::Display for Reason {
             Self::LacksRoom { wanted, room } => {
                 write!(f, "wants {wanted} executors, has room for {room}: add a node")
             }
-            Self::HasRoom { from, to } => {
-                write!(f, "{from} to {to} executors: the cluster has room for them now")
+            Self::Starting { wanted, started } => {
+                write!(f, "wants {wanted} executors, and waits for {} to start", wanted - started)
             }
+            Self::HasStarted { from, to } => {
+                write!(f, "{from} to {to} executors: further ones have started")
+            }
+            Self::Yields { from, to, to_whom } => {
+                write!(f, "{from} to {}: it makes room for {to_whom}", executors(to))
+            }
+            Self::Held(count) => write!(f, "an operator holds the app at {}", executors(count)),
+            Self::Released => write!(f, "the app follows its load again"),
             Self::Failed { from, to, why } => {
                 write!(f, "stays at {}, and tries {to} again later: {why}", executors(from))
             }

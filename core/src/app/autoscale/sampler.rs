@@ -4,15 +4,16 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::load::{Load, ProcessorLoad, Units};
+use super::load::{InputLoad, Load, ProcessorLoad, Units};
 use super::reason::Limit;
-use crate::api::source::{ARRIVALS, LAG_RECORDS, WHOLE_SOURCE};
+use crate::api::source::{ARRIVALS, LAG_RECORDS, WHOLE_SOURCE, called, grows};
 use crate::app::master::Run;
 use crate::app::tasks::Tasks;
 use crate::checkpoint::plan::{AppPlan, ProcessorPlan};
 use crate::dag::Partitioner;
 use crate::fault::{Fault, Faults};
 use crate::id::{ExecutorId, ProcessorId, TaskId};
+use crate::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, REQUESTS_BUSY, WAITING_RECORDS};
 use crate::metrics::{BUSY, EXECUTOR_BUSY, SAMPLED, STARVED, STATE_WAITED};
 use crate::metrics::{ProcessFigures, TaskFigures};
 use crate::time::Time;
@@ -23,6 +24,11 @@ const STARVED_MIN: f64 = 0.1;
 const STATE_WAITED_MAX: f64 = 0.1;
 /// A task that is blocked for more than this share waits for what comes behind it.
 const BLOCKED_MAX: f64 = 0.5;
+
+/// An operator has a backlog if its records keep its service busy for this many seconds.
+const BACKLOG_SECONDS: f64 = 2.0;
+/// Below this use of its requests, it holds them for another reason, such as their order.
+const REQUESTS_BUSY_MIN: f64 = 0.9;
 
 /// Two reports on a task.
 #[derive(Clone, Debug)]
@@ -46,6 +52,11 @@ impl Interval {
     /// The share of the time that a metric has counted.
     fn share(&self, name: &str) -> f64 {
         self.rate(|it| it.sum_of(name).unwrap_or(0)).min(1.0)
+    }
+
+    /// The present value of a metric.
+    fn gauge(&self, name: &str) -> f64 {
+        self.last().sum_of(name).unwrap_or(0) as f64
     }
 
     fn is_blocked(&self) -> bool {
@@ -75,18 +86,30 @@ pub(super) struct Sampled<'a> {
 
 impl Sampled<'_> {
     /// None if the tasks of the source share new input as it arrives.
-    fn partitions(&self, source: &ProcessorPlan) -> Option<u32> {
+    fn partitions<F: Faults>(&self, index: usize) -> Option<Units> {
+        let source = &self.plan.processors[index];
         let tasks = self.run.last.iter().flat_map(|record| &record.tasks);
-        let own = tasks.filter(|(key, _)| key.uid == source.uid).flat_map(|it| &it.1.partitions);
-        let mut names: Vec<_> = own.filter(|it| !it.done).map(|it| &it.name).collect();
+        let own = tasks.filter(|(key, _)| key.uid == source.uid).map(|(_, it)| {
+            it.partitions.iter().filter(|it| !it.done).map(|it| called(&it.name)).collect()
+        });
+        let mut shares: Vec<Vec<&str>> = own.collect();
+        let is_dealt = shares.len() == source.parallelism as usize;
         if self.run.last.is_none() {
-            names.extend(&source.partitions);
+            shares.push(source.partitions.iter().map(|it| called(it)).collect());
         }
-        let count = names.iter().filter(|name| !name.starts_with(WHOLE_SOURCE)).count() as u32;
-        (count > 0 && !names.iter().any(|name| *name == ARRIVALS)).then_some(count)
+        let is_real = |name: &&&str| {
+            let is_later = grows(name).is_some() && !F::has(Fault::CountsLaterPartitions);
+            !is_later && !name.starts_with(WHOLE_SOURCE)
+        };
+        let counts = || shares.iter().map(|names| names.iter().filter(is_real).count() as u32);
+        let count: u32 = counts().sum();
+        let most = counts().max().filter(|_| is_dealt);
+        let most = most.unwrap_or_else(|| count.div_ceil(source.parallelism));
+        let is_shared = shares.iter().flatten().any(|name| *name == ARRIVALS);
+        (count > 0 && !is_shared).then_some(Units::Partitions { source: index, count, most })
     }
 
-    fn units(&self, index: usize) -> Units {
+    fn units<F: Faults>(&self, index: usize) -> Units {
         let processor = &self.plan.processors[index];
         if !self.followers.contains(&processor.id) {
             return Units::Fixed(processor.parallelism);
@@ -94,13 +117,20 @@ impl Sampled<'_> {
         let inputs = self.plan.edges.iter().filter(|edge| edge.to == processor.id);
         let inputs: Vec<_> = inputs.filter(|it| it.partitioner != Partitioner::Broadcast).collect();
         match inputs[..] {
-            [] => self
-                .partitions(processor)
-                .map_or(Units::Records, |count| Units::Partitions { source: index, count }),
-            [edge] if edge.partitioner == Partitioner::Forward => self.units(edge.from.0 as usize),
+            [] => self.partitions::<F>(index).unwrap_or(Units::Records),
+            _ if inputs.iter().all(|edge| edge.partitioner == Partitioner::Forward) => {
+                // A union is at most as uneven as the input with the fewest partitions.
+                let all = inputs.iter().map(|edge| self.units::<F>(edge.from.0 as usize));
+                all.min_by_key(|units| match units {
+                    Units::Partitions { count, .. } => *count,
+                    _ => u32::MAX,
+                })
+                .unwrap_or(Units::Records)
+            }
             [edge, ..] if edge.partitioner == Partitioner::Hash => {
                 Units::KeyGroups(self.run.key_groups)
             }
+            [edge] if edge.partitioner == Partitioner::Rebalance => Units::RoundRobin,
             _ => Units::Records,
         }
     }
@@ -127,41 +157,43 @@ impl Sampler {
         if !app.tasks.attempts.keys().all(has_reported) && !F::has(Fault::SilenceIsIdleness) {
             return None;
         }
-        let load = self.load(now, app);
+        let load = self.load::<F>(now, app);
         for interval in self.0.values_mut() {
             interval.last.take().into_iter().for_each(|last| interval.first = last);
         }
         Some(load)
     }
 
-    fn load(&self, at: Time, app: &Sampled<'_>) -> Load {
+    fn load<F: Faults>(&self, at: Time, app: &Sampled<'_>) -> Load {
         let executors = app.executors;
-        let mut load = Load { at, samples: 1, executors, lag: Some(0.0), ..Load::default() };
+        let mut load = Load { at, samples: 1, executors, ..Load::default() };
         let (mut busy, mut state, mut suspicion) = (BTreeMap::<ExecutorId, f64>::new(), 0, 0);
         for (number, processor) in app.plan.processors.iter().enumerate() {
-            let (uid, units, is_sink) = (processor.uid.clone(), app.units(number), processor.sink);
-            let rates = vec![0.0; processor.parallelism as usize];
+            let (uid, is_sink) = (processor.uid.clone(), processor.sink);
+            let (units, rates) =
+                (app.units::<F>(number), vec![0.0; processor.parallelism as usize]);
             let mut sum = ProcessorLoad { uid, units, is_sink, busy: 0.0, rates };
+            let mut running = Vec::new();
             for (index, rate) in (0..).zip(&mut sum.rates) {
                 let id = TaskId { processor: processor.id, index };
                 let Some(task) = self.0.get(&id) else { continue };
-                *rate = 1e6 * task.rate(|it| it.records_in);
-                sum.busy += task.share(BUSY);
-                busy.extend(
-                    app.tasks.placement.get(&id).map(|it| (*it, task.share(EXECUTOR_BUSY))),
-                );
+                // A task with a backlog takes fewer records than its service answers.
+                *rate = 1e6 * task.rate(|it| it.sum_of(ANSWERED_REQUESTS).unwrap_or(it.records_in));
+                let asking = task.share(REQUESTS_BUSY);
+                sum.busy += task.share(BUSY).max(asking);
+                if let Some(executor) = app.tasks.placement.get(&id) {
+                    let most = busy.entry(*executor).or_default();
+                    *most = most.max(task.share(EXECUTOR_BUSY)).max(asking);
+                }
                 load.is_cold |= task.share(STATE_WAITED) > STATE_WAITED_MAX;
-                state += task.last().state_bytes;
+                // The records that wait for a service are gone before the app shrinks.
+                if task.last().sum_of(REQUESTS_BUSY).is_none() {
+                    state += task.last().state_bytes;
+                }
                 if task.last().ended {
                     continue;
                 }
-                if processor.source {
-                    let is_pressed = task.share(STARVED) < STARVED_MIN;
-                    let lag = task.last().sum_of(LAG_RECORDS).or((!is_pressed).then_some(0));
-                    load.lag = load.lag.zip(lag).map(|(sum, lag)| sum + lag as f64);
-                    load.is_pressed |= is_pressed;
-                    load.rate += *rate;
-                }
+                running.push(task);
                 if task.suspicion(processor) > suspicion {
                     suspicion = task.suspicion(processor);
                     load.waiting = Some(match (processor.source, is_sink) {
@@ -171,10 +203,50 @@ impl Sampler {
                     });
                 }
             }
+            let first = self.0.get(&TaskId { processor: processor.id, index: 0 });
+            if processor.source {
+                load.inputs.push(source_load(&processor.uid, &running));
+            } else if first.is_some_and(|it| it.last().sum_of(REQUESTS_BUSY).is_some()) {
+                load.inputs.push(service_load(&processor.uid, &running, &load.inputs));
+            }
             load.processors.push(sum);
         }
         let for_state = (2 * state).checked_div(app.memory).map_or(0, |whole| whole + 1);
         load.executors_for_state = for_state.min(executors.into()) as u32;
         Load { busy: busy.into_values().collect(), ..load }
+    }
+}
+
+fn source_load(uid: &str, tasks: &[&Interval]) -> InputLoad {
+    let mut input = InputLoad { uid: uid.into(), lag: Some(0.0), ..InputLoad::default() };
+    for task in tasks {
+        let is_pressed = task.share(STARVED) < STARVED_MIN;
+        let lag = task.last().sum_of(LAG_RECORDS).or((!is_pressed).then_some(0));
+        input.lag = input.lag.zip(lag).map(|(sum, lag)| sum + lag as f64);
+        input.is_pressed |= is_pressed;
+        input.rate += 1e6 * task.rate(|it| it.records_in);
+    }
+    input
+}
+
+/// In an outage, the operator takes records that its sources then no longer count as lag. And while
+/// it works them off, the sources stand still. `before` are the inputs in front of it.
+fn service_load(uid: &str, tasks: &[&Interval], before: &[InputLoad]) -> InputLoad {
+    let rate_of = |task: &Interval| 1e6 * task.rate(|it| it.sum_of(ANSWERED_REQUESTS).unwrap_or(0));
+    let has_backlog = |task: &&Interval| {
+        let usual = 3.0 * task.gauge(OPEN_REQUESTS);
+        task.gauge(WAITING_RECORDS) > usual.max(BACKLOG_SECONDS * rate_of(task))
+            && task.share(REQUESTS_BUSY) >= REQUESTS_BUSY_MIN
+    };
+    let rate: f64 = tasks.iter().map(|it| rate_of(it)).sum();
+    let is_silent = rate == 0.0 && tasks.iter().any(|it| it.gauge(OPEN_REQUESTS) > 0.0);
+    let unread: Option<f64> = before.iter().filter(|it| !it.is_service).map(|it| it.lag).sum();
+    let held: f64 = tasks.iter().map(|it| it.gauge(WAITING_RECORDS)).sum();
+    InputLoad {
+        uid: uid.into(),
+        is_service: true,
+        rate,
+        is_pressed: is_silent || tasks.iter().any(has_backlog),
+        lag: unread.map(|unread| unread + held),
     }
 }

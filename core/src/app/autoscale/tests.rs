@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::load::{Load, ProcessorLoad, Units};
+use super::load::{InputLoad, Load, ProcessorLoad, Units};
 use super::policy::Policy;
 use super::reason::Limit;
 use crate::control::ExecutorRange;
@@ -23,6 +23,9 @@ struct App {
     seed: u64,
     executors: u32,
     max: u32,
+    key_groups: u32,
+    /// Records a second of another source, which cost nothing.
+    cheap: Option<f64>,
     has_lag: bool,
     /// Lag that never goes, as behind an open transaction.
     stuck: f64,
@@ -56,6 +59,8 @@ fn app(seed: u64, executors: u32) -> App {
         seed,
         executors,
         max: 32,
+        key_groups: 128,
+        cheap: None,
         has_lag: true,
         stuck: 0.0,
         units: Units::Records,
@@ -88,7 +93,8 @@ impl App {
 
     /// `input` says how many executors the input of each second keeps busy.
     fn run_with<F: Faults>(mut self, length: u64, input: impl Fn(u64) -> f64) -> Run {
-        let mut policy = Policy::new(ExecutorRange { min: 1, max: self.max }, self.executors);
+        let mut policy =
+            Policy::new(ExecutorRange { min: 1, max: self.max }, self.key_groups, self.executors);
         let (mut run, mut lag, mut waited, mut ideal) = (Run::default(), 0.0, 0, 0.0);
         for second in 0..length {
             lag += SPEED * input(second) * self.noise();
@@ -112,24 +118,30 @@ impl App {
             let busy = if lag > 0.0 && !self.sink.1 { 1.0 / shares[0] } else { rate / speed };
             let busy = busy * self.working;
             let (uid, rates) = ("p".into(), shares.iter().map(|it| it * rate).collect());
+            let source = |uid: &str, rate, lag: f64| InputLoad {
+                uid: uid.into(),
+                is_service: false,
+                rate,
+                is_pressed: lag > 0.0,
+                lag: self.has_lag.then_some(lag + self.stuck),
+            };
+            let cheap = self.cheap.map(|rate| source("cheap", rate, lag.min(100.0)));
+            let units = match self.units {
+                Units::Partitions { source, count, .. } => {
+                    Units::Partitions { source, count, most: count.div_ceil(self.executors) }
+                }
+                units => units,
+            };
             let reason = policy.observe::<F>(Load {
                 at: Time::ZERO + seconds(second),
                 samples: 1,
                 executors: self.executors,
                 busy: shares.iter().map(|it| it * busy).collect(),
-                rate,
-                is_pressed: lag > 0.0,
-                lag: self.has_lag.then_some(lag + self.stuck),
+                inputs: cheap.into_iter().chain([source("p", rate, lag)]).collect(),
                 is_cold,
                 executors_for_state: self.executors_for_state,
                 waiting: Some(Limit::WaitingSink("p".into())),
-                processors: vec![ProcessorLoad {
-                    uid,
-                    units: self.units,
-                    is_sink: true,
-                    busy,
-                    rates,
-                }],
+                processors: vec![ProcessorLoad { uid, units, is_sink: true, busy, rates }],
             });
             run.said.extend(reason.map(|it| it.to_string()));
             run.said.dedup();
@@ -232,11 +244,24 @@ proptest! {
 
 #[test]
 fn executors_follow_the_partitions() {
-    let of = |count, from| App { units: Units::Partitions { source: 0, count }, ..app(1, from) };
+    let of = |count, from| App {
+        units: Units::Partitions { source: 0, count, most: 0 },
+        ..app(1, from)
+    };
     let run = of(4, 3).run(600, rise(1.0, 9.0));
     assert!(run.sizes() == [4] && run.says("`p` has only 4 partitions"), "{run:?}");
     // With 9 to 15, one task would still read two.
     assert_eq!(of(16, 8).run(600, rise(5.0, 8.5)).sizes(), [16]);
+    let run = App { max: 9, ..of(10, 5) }.run(600, rise(3.0, 7.0));
+    assert!(run.steps.is_empty() && run.says("only 10 executors would divide"), "{run:?}");
+    let run = App { key_groups: 3, ..app(1, 1) }.run(600, rise(0.5, 7.0));
+    assert!(run.sizes() == [3] && run.says("has only 3 key groups"), "{run:?}");
+}
+
+#[test]
+fn a_cheap_busy_source_does_not_hide_a_costly_one() {
+    let run = App { cheap: Some(1_000.0 * SPEED), ..app(1, 1) }.run(170, rise(0.6, 4.0));
+    assert!(run.steps.len() == 1 && run.behind_until <= 90 && run.says("at `p`"), "{run:?}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Gives apps with a range of executors as many as they want, as far as there is room.
 //!
 //! A further executor enters the state only together with its place. So it never waits, and takes
-//! no room for which a process of another app waits.
+//! no room for which a process of another app waits, or one on a drained node.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
@@ -12,7 +12,9 @@ use super::placement::request;
 use super::versions::prepare::runs_on;
 use super::versions::room::Room;
 use super::{Change, Failures, Leader, View};
-use crate::control::{AutoscaledApp, AutoscalingStatus, Decision, Demand, Resources, Role, Wish};
+use crate::control::{
+    AutoscaledApp, AutoscalingStatus, Decision, Demand, ProcessId, Removal, Resources, Role, Wish,
+};
 use crate::fault::{Fault, Faults};
 use crate::id::{AppId, AppTerm, ExecutorId};
 use crate::master::state::{App, Assignment, State};
@@ -54,30 +56,45 @@ pub(super) fn may_scale(id: AppId, state: &State) -> bool {
 
 /// The executors of an app. One that moves to another node counts once: its replacement may wait
 /// for room that only a step down will free.
-fn granted(app: &App) -> impl Iterator<Item = (ExecutorId, &Assignment)> {
+pub(super) fn granted(app: &App) -> impl Iterator<Item = (ExecutorId, &Assignment)> {
     let is_gone = |old: ExecutorId| app.executors.is_gone(old.0.into());
     app.executors().filter(move |(_, it)| it.replaces.is_none_or(is_gone))
+}
+
+/// The executors that an app with a range wants now, and the rest of its demand.
+pub(super) fn demand<'a>(view: &View<'a>, id: AppId, app: &App) -> Option<(usize, &'a Demand)> {
+    let demand = view.apps.heard_master(id, app.term())?.demand.as_ref()?;
+    let wanted = app.spec().range()?.clamp(demand.wanted) as usize;
+    let most = if view.state.is_held(app) { granted(app).count() } else { wanted };
+    may_scale(id, view.state).then_some((wanted.min(most), demand))
+}
+
+/// Ends an executor that its app no longer needs, or has to give back.
+pub(super) fn release(id: AppId, executor: ExecutorId, change: &mut Change) {
+    remove(id, executor, change);
+    change.removed.push((ProcessId { app: id, role: Role::Executor(executor) }, Removal::Released));
+}
+
+/// True if the leader knows all workers, and this change concerns no process so far.
+pub(super) fn is_quiet(view: &View<'_>, change: &Change) -> bool {
+    let is_changed = |(_, it): (_, &App)| *it != App { committed: it.committed, ..App::default() };
+    !change.delta.apps().any(is_changed) && view.workers.has_heard_workers(view.now, view.state)
 }
 
 /// Adds and removes executors. It does nothing if this change already concerns a process, because
 /// that may need the same room.
 pub(super) fn resize<F: Faults>(view: &View<'_>, failures: &Failures, change: &mut Change) {
-    let is_changed = |(_, it): (_, &App)| *it != App { committed: it.committed, ..App::default() };
-    if change.delta.apps().any(is_changed) || !view.workers.has_heard_workers(view.now, view.state)
-    {
+    if !is_quiet(view, change) {
         return;
     }
     let demands = view.state.running().filter_map(|(id, app)| {
-        let demand = view.apps.heard_master(id, app.term())?.demand.as_ref()?;
+        let (wanted, demand) = demand(view, id, app)?;
         // An executor that replaces another one has no task yet, and would be taken for a spare.
         let moves = app.executors().any(|(_, it)| it.replaces.is_some() && it.place.is_some());
-        let wanted = app.spec().range()?.clamp(demand.wanted) as usize;
-        let is_due = wanted != granted(app).count() && !moves && may_scale(id, view.state);
+        let is_due = wanted != granted(app).count() && !moves;
         is_due.then_some((id, app, wanted, &demand.spare))
     });
-    let mut demands: Vec<_> = demands.collect();
-    demands.sort_by_key(|(_, app, ..)| core::cmp::Reverse(app.spec().priority));
-    let mut room = None;
+    let (mut growing, mut requests) = (Vec::new(), Vec::new());
     for (id, app, wanted, spare) in demands {
         let has = granted(app).count();
         let Some(count) = wanted.checked_sub(has) else {
@@ -85,18 +102,25 @@ pub(super) fn resize<F: Faults>(view: &View<'_>, failures: &Failures, change: &m
             let spare =
                 spare.iter().rev().copied().filter(|it| !app.executors.is_gone(it.0.into()));
             let leaving = unplaced.chain(spare).take(has - wanted);
-            leaving.for_each(|executor| remove(id, executor, change));
+            leaving.for_each(|executor| release(id, executor, change));
             continue;
         };
         let (count, avoid) = (count as u32, failures.avoided(view.now, id));
         let one = request(view.inputs, id, app, Role::Executor(ExecutorId(1)));
-        let room = room.get_or_insert_with(|| unclaimed_room::<F>(view, change));
-        let answer = room.place(&[Request { count, avoid, ..one }], view.scheduler).pop();
+        requests.push(Request { count, avoid, ..one });
+        growing.push((id, app));
+    }
+    if requests.is_empty() {
+        return;
+    }
+    // Together, so that an app leaves alone the room that one of a higher priority waits for.
+    let answers = unclaimed_room::<F>(view, change).place(&requests, view.scheduler);
+    for ((id, app), answer) in growing.into_iter().zip(answers) {
         let first = match F::has(Fault::StepCountsAsRestart) {
             true => app.replacement_number(app.executors.next()),
             false => app.executors.next(),
         };
-        for (number, worker) in (first..).zip(answer.unwrap_or_default().placed) {
+        for (number, worker) in (first..).zip(answer.placed) {
             let executor = ExecutorId(u32::try_from(number).unwrap_or(u32::MAX));
             let place = Some(view.workers.place_on(worker));
             change.executor(id, executor, Assignment { place, ..Assignment::default() });
@@ -104,11 +128,14 @@ pub(super) fn resize<F: Faults>(view: &View<'_>, failures: &Failures, change: &m
     }
 }
 
-/// The room on the workers that no waiting process could ever use.
-fn unclaimed_room<F: Faults>(view: &View<'_>, change: &Change) -> Room {
+/// The room on the workers that no process could ever use which waits, or has to leave its node.
+pub(super) fn unclaimed_room<F: Faults>(view: &View<'_>, change: &Change) -> Room {
     let mut room = Room::new(view, change, None);
+    let needs_place = |(_, it): &(ProcessId, &Assignment)| {
+        it.place.is_none_or(|place| view.state.drains.contains(&place.worker))
+    };
     for (id, app) in view.state.running().filter(|_| !F::has(Fault::GrowIntoAwaitedRoom)) {
-        if let Some((process, _)) = app.processes(id).find(|(_, it)| it.place.is_none()) {
+        if let Some((process, _)) = app.processes(id).find(needs_place) {
             room.keep_for(&request(view.inputs, id, app, process.role));
         }
     }

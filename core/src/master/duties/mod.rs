@@ -20,6 +20,7 @@
 //! | `supervision` | lost and failed processes: when they are replaced, and when their app fails |
 //! | `placement` | finds places for processes that have none |
 //! | `autoscaling` | adds and removes executors of apps that have a range |
+//! | `preemption` | takes executors back from these for other apps, and for drains |
 //! | `inputs` | which nodes have the input of a job |
 //! | `drain` | moves processes away from drained workers |
 //! | `rebalancing` | spreads executors again after a node has joined |
@@ -34,6 +35,7 @@ mod hearing;
 mod inputs;
 mod orders;
 mod placement;
+mod preemption;
 mod rebalancing;
 mod requests;
 pub(super) mod status;
@@ -50,9 +52,9 @@ use core::marker::PhantomData;
 use super::quorum::UpdateNumber;
 use super::state::{App, AppMasterRecord, Assignment, State};
 use crate::control::{
-    ControlMessage, HealthMessage, Peer, ProcessId, Removal, Reply, WorkerReport,
+    Allowance, ControlMessage, HealthMessage, Peer, ProcessId, Removal, Reply, WorkerReport,
 };
-use crate::crdt::{Register, Stamp};
+use crate::crdt::{Lattice as _, Register, Stamp};
 use crate::fault::Faults;
 use crate::id::{AppId, ExecutorId, MasterTerm, NodeId, RequestId};
 use crate::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
@@ -67,6 +69,7 @@ pub(super) use hearing::Hearing;
 use inputs::Inputs;
 use orders::{Orders, Sender};
 pub use placement::UNPLACED;
+use preemption::Preemption;
 pub use rebalancing::REBALANCE_DELAY;
 use rebalancing::Rebalancing;
 use requests::Requests;
@@ -198,6 +201,7 @@ pub(super) struct Leader<F> {
     waiting: Waiting,
     successors: Successors,
     rebalancing: Rebalancing,
+    preemption: Preemption,
     orders: Orders,
     committed_noted: Time,
     /// True if something has changed, so that there may be something to decide.
@@ -238,6 +242,7 @@ impl<F: Faults> Leader<F> {
             waiting: BTreeMap::new(),
             successors: Successors::default(),
             rebalancing: Rebalancing::default(),
+            preemption: Preemption::default(),
             orders: Orders::new(state),
             committed_noted: now,
             needs_decision: true,
@@ -301,6 +306,7 @@ impl<F: Faults> Leader<F> {
         let returned = health::move_one(view, &mut change);
         drain::drain(view, &mut self.waiting, &mut change);
         versions::update::return_from_failed::<F>(view, &mut change);
+        self.preemption.reclaim(view, &mut change);
         autoscaling::resize::<F>(view, &self.failures, &mut change);
         self.rebalancing.move_one::<F>(view, &self.failures, &mut change);
         forget_ended(view, &mut change);
@@ -429,13 +435,17 @@ impl<F: Faults> Leader<F> {
         out: &mut Vec<MasterEffect>,
     ) {
         let (app, term) = (news.report.app, news.report.term);
-        let may_scale = news.demand.is_some() && autoscaling::may_scale(app, state);
+        let has_range = news.demand.is_some();
         self.needs_decision |= self.apps.take_app_report(&self.workers, now, news, state, out);
         self.sender(state, out).answer_app(app, term);
-        if may_scale {
+        let Some(known) = state.app(app).filter(|_| has_range) else { return };
+        let (to, is_held) = (Peer::AppMaster(app, term), state.is_held(known));
+        let allowance = Allowance { is_held, ..self.preemption.allowance(app) };
+        out.push(MasterEffect::Send { to, message: ControlMessage::Allowance(allowance) });
+        if autoscaling::may_scale(app, state) && !is_held {
             let living = state.workers.keys().filter_map(|node| self.workers.living(now, *node));
             let message = ControlMessage::MayScale { workers: living.count() as u32 };
-            out.push(MasterEffect::Send { to: Peer::AppMaster(app, term), message });
+            out.push(MasterEffect::Send { to, message });
         }
     }
 }
@@ -453,6 +463,12 @@ fn forget_ended(view: &View<'_>, change: &mut Change) {
     ended.sort_unstable();
     for (_, id) in ended.into_iter().take(many) {
         change.delta.apps.remove(id.0);
+        let key = view.state.app(id).map(App::hold_key).filter(|it| view.state.drains.contains(it));
+        let is_last =
+            |key: &NodeId| view.state.apps().all(|(it, app)| it <= id || app.hold_key() != *key);
+        if let Some(delta) = key.filter(is_last).and_then(|key| view.state.drains.removal(&key)) {
+            change.delta.drains.join(&delta);
+        }
     }
 }
 

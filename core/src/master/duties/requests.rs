@@ -12,6 +12,7 @@ use super::versions::restart::{outranking, restart};
 use super::versions::update::{call_off, update};
 use super::workers::forget_drain;
 use super::{Change, Leader, Versions, View, Workers};
+use crate::compat::JobArguments;
 use crate::control::{AppOutcome, AppSpec, Peer, Reply, Request, Wish};
 use crate::crdt::{Lattice, Max, Register};
 use crate::fault::{Fault, Faults};
@@ -104,6 +105,7 @@ impl<F: Faults> Leader<F> {
                 Request::Submit(spec) => submit::<F>(view, id, *spec, change),
                 Request::Wish { app, wish } => on_wish(app, wish, state, change),
                 Request::Drain { node, drains } => on_drain::<F>(id, node, drains, state, change),
+                Request::Hold { app, holds } => on_hold(id, app, holds, state, change),
                 Request::Forget { node } => {
                     on_forget::<F>(&mut self.workers, now, id, node, state, change)
                 }
@@ -119,6 +121,7 @@ impl<F: Faults> Leader<F> {
                 | Request::Cluster
                 | Request::Health
                 | Request::Autoscaling
+                | Request::Held
                 | Request::ClaimVote(_)
                 | Request::Input { .. } => {
                     unreachable!("the master answers requests that do not change the state")
@@ -236,17 +239,37 @@ fn on_drain<F: Faults>(
     if state.worker(node).is_none() && drains {
         return no_worker(node);
     }
+    if set_drained(node, drains, state, change) {
+        let what = if drains { "is being drained" } else { "can get work again" };
+        change.notice(Level::Info, format!("{node} {what}"));
+    }
+    done(id, state, change)
+}
+
+/// Adds a key to [`State::drains`], or removes it. False if that changes nothing.
+fn set_drained(key: NodeId, drains: bool, state: &State, change: &mut Change) -> bool {
     let mut all = state.drains.clone();
     all.join(&change.delta.drains);
     let delta = match drains {
-        true if all.contains(&node) => None,
-        true => Some(all.insert(change.stamp.term, node, ())),
-        false => all.remove(&node),
+        true if all.contains(&key) => None,
+        true => Some(all.insert(change.stamp.term, key, ())),
+        false => all.remove(&key),
     };
-    if let Some(delta) = delta {
-        change.delta.drains.join(&delta);
-        let what = if drains { "is being drained" } else { "can get work again" };
-        change.notice(Level::Info, format!("{node} {what}"));
+    delta.map(|delta| change.delta.drains.join(&delta)).is_some()
+}
+
+fn on_hold(id: RequestId, app: AppId, holds: bool, state: &State, change: &mut Change) -> Reply {
+    if is_done(id, state, change) {
+        return Reply::Done;
+    }
+    let Some(held) = state.app(app) else { return no_app(app) };
+    if holds && JobArguments::parse(held.spec().job_arguments()).range().is_none() {
+        let reason = format!("{app} has a fixed number of executors, so there is nothing to hold");
+        return Reply::Refused { reason };
+    }
+    if set_drained(held.hold_key(), holds, state, change) {
+        let what = if holds { "is held at its size" } else { "is no longer held at its size" };
+        change.notice(Level::Info, format!("{app} {what}"));
     }
     done(id, state, change)
 }

@@ -361,7 +361,8 @@ fn forget_drains(state: &State, change: &mut Change) {
     if state.drains.len() <= DRAINS_REMEMBERED {
         return;
     }
-    let removed = state.drains.keys().filter(|node| state.worker(**node).is_none());
+    let is_hold = |key: NodeId| state.apps().any(|(_, app)| app.hold_key() == key);
+    let removed = state.drains.keys().filter(|it| state.worker(**it).is_none() && !is_hold(**it));
     let surplus = state.drains.len() - DRAINS_REMEMBERED;
     for node in removed.take(surplus) {
         forget_drain(*node, state, change);

@@ -1,11 +1,13 @@
 //! How the leader grants and ends the executors of an app with a range.
 
+use alloc::boxed::Box;
 use alloc::vec;
+use alloc::vec::Vec;
 use core::fmt::Debug;
 
 use super::updates::{Cluster, SECOND};
 use super::world::{World, executor, spec};
-use crate::control::{AppSpec, AutoscalingStatus, Decision, Demand, Reply, Request};
+use crate::control::{AppSpec, AutoscalingStatus, Decision, Demand, Reply, Request, Wish};
 use crate::fault::{Fault, Faults, NoFaults};
 use crate::id::{AppId, ExecutorId, NodeId};
 
@@ -99,4 +101,103 @@ fn an_app_shrinks_while_the_replacement_of_an_executor_waits_for_room() {
         assert_eq!(world.worker_of(executor(app, left)), Some(11));
         assert_eq!(world.app(app).executors.len(), 1);
     }
+}
+
+fn leaving(world: &Cluster, app: AppId) -> Vec<u32> {
+    world.allowances[&app].leaving.iter().map(|it| it.0).collect()
+}
+
+fn placed(world: &Cluster, app: AppId) -> usize {
+    world.app(app).executors().filter(|(_, it)| it.place.is_some()).count()
+}
+
+/// An app that has grown into all four slots of its cluster.
+fn backfill() -> (Cluster, AppId) {
+    let mut world = Cluster::with_workers(1, 2, 2);
+    let app = submit(&mut world);
+    ask(&mut world, app, 6, &[]);
+    assert_eq!((placed(&world, app), world.allowances[&app].room), (4, Some(4)));
+    (world, app)
+}
+
+#[test]
+fn executors_above_the_minimum_yield_to_a_higher_priority_and_return_later() {
+    let (mut world, app) = backfill();
+    let equal = world.submit(spec("equal", 1));
+    world.run(SECOND);
+    assert_eq!(leaving(&world, app), []);
+    world.command(Request::Wish { app: equal, wish: Wish::Kill });
+    let live = world.submit(AppSpec { priority: 1, ..spec("live", 5) });
+    world.run(SECOND);
+    assert_eq!((leaving(&world, app), placed(&world, app)), (vec![2, 3, 4], 4));
+    assert_eq!(world.allowances[&app].needed_by, "`live`, which has a higher priority");
+    ask(&mut world, app, 6, &[2, 3, 4]);
+    world.run(SECOND);
+    assert_eq!((placed(&world, app), placed(&world, live), world.app(app).restarts()), (1, 3, 0));
+    world.command(Request::Wish { app: live, wish: Wish::Kill });
+    world.run(2 * SECOND);
+    assert_eq!((placed(&world, app), leaving(&world, app)), (4, vec![]));
+}
+
+#[test]
+fn no_more_is_taken_than_is_needed_and_by_force_only_after_a_minute() {
+    let (mut world, app) = backfill();
+    let live = world.submit(AppSpec { priority: 1, ..spec("live", 1) });
+    world.run(55 * SECOND);
+    assert_eq!((leaving(&world, app), placed(&world, live)), (vec![4], 0));
+    world.run(100 * SECOND);
+    assert_eq!((placed(&world, app), placed(&world, live)), (3, 1));
+    let larger = Box::new(AppSpec { priority: 1, ..spec("live", 3) });
+    let update = Request::Update { app: live, spec: larger, only_check: true };
+    assert_eq!(world.command(update), Reply::Done);
+}
+
+#[test]
+fn an_app_of_a_higher_priority_grows_at_the_cost_of_a_lower_one() {
+    let (mut world, app) = backfill();
+    let arguments = vec!["--autoscale-executors=1..6".into()];
+    let live = world.submit(AppSpec { arguments, priority: 1, ..spec("live", 1) });
+    ask(&mut world, app, 6, &[4]);
+    world.run(SECOND);
+    ask(&mut world, live, 2, &[]);
+    assert_eq!(leaving(&world, app), [3]);
+    ask(&mut world, app, 6, &[3]);
+    world.run(SECOND);
+    assert_eq!((placed(&world, app), placed(&world, live)), (2, 2));
+}
+
+#[test]
+fn a_drain_takes_the_executors_on_its_node() {
+    let (mut world, app) = backfill();
+    let node = world.worker_of(executor(app, 1)).unwrap();
+    world.command(Request::Drain { node: NodeId(node), drains: true });
+    world.run(3 * SECOND);
+    let gone = leaving(&world, app);
+    assert!(
+        gone.len() == 2 && gone.iter().all(|it| world.worker_of(executor(app, *it)) == Some(node))
+    );
+    ask(&mut world, app, 6, &gone);
+    world.run(3 * SECOND);
+    let mut places = world.app(app).processes(app).map(|(_, it)| it.place.unwrap().worker);
+    assert!(places.all(|it| it != NodeId(node)) && placed(&world, app) == 2);
+}
+
+#[test]
+fn a_held_app_neither_grows_nor_yields_also_in_its_next_version() {
+    let mut world = Cluster::with_workers(1, 1, 4);
+    let (app, fixed) = (submit(&mut world), world.submit(spec("fixed", 1)));
+    let refused = world.command(Request::Hold { app: fixed, holds: true });
+    assert!(matches!(refused, Reply::Refused { .. }));
+    ask(&mut world, app, 2, &[]);
+    assert_eq!(world.command(Request::Hold { app, holds: true }), Reply::Done);
+    ask(&mut world, app, 6, &[]);
+    assert!(world.allowances[&app].is_held && placed(&world, app) == 2);
+    let live = world.submit(AppSpec { priority: 1, ..spec("live", 2) });
+    world.run(100 * SECOND);
+    assert_eq!((placed(&world, app), placed(&world, live)), (2, 1));
+    world.command(Request::Wish { app, wish: Wish::Kill });
+    let Reply::Submitted { app } = world.command(Request::Restart { app }) else { panic!() };
+    assert_eq!(world.command(Request::Held), Reply::Held([app].into()));
+    world.command(Request::Hold { app, holds: false });
+    assert_eq!(world.command(Request::Held), Reply::Held([].into()));
 }

@@ -9,8 +9,9 @@ use alloc::vec::Vec;
 use core::fmt::Debug;
 
 use crate::control::{
-    Address, AppOrders, AppOutcome, AppReport, AppSpec, ControlMessage, Demand, FoundEpoch, Grant,
-    LaunchOrder, Peer, ProcessId, ProcessState, Reply, Request, Resources, Role, Wish,
+    Address, Allowance, AppOrders, AppOutcome, AppReport, AppSpec, ControlMessage, Demand,
+    FoundEpoch, Grant, LaunchOrder, Peer, ProcessId, ProcessState, Reply, Request, Resources, Role,
+    Wish,
 };
 use crate::fault::Faults;
 use crate::id::{
@@ -117,6 +118,7 @@ pub(super) struct World<F: Faults> {
     pub(super) hangs: Option<ProcessId>,
     /// Apps that have heard that their next version prepares.
     pub(super) followed: BTreeSet<AppId>,
+    pub(super) allowances: BTreeMap<AppId, Allowance>,
     /// If set, app masters commit an epoch before each report, as long as their executors run.
     pub(super) commits: bool,
     /// The last app master that has used each state folder, and the last epoch there.
@@ -154,6 +156,7 @@ impl<F: Faults + Debug> World<F> {
             stubborn: false,
             hangs: None,
             followed: BTreeSet::new(),
+            allowances: BTreeMap::new(),
             commits: false,
             epochs: BTreeMap::new(),
         };
@@ -358,6 +361,9 @@ impl<F: Faults + Debug> World<F> {
                     self.followed.insert(app);
                 }
                 (Peer::AppMaster(..), ControlMessage::MayScale { .. }) => {}
+                (Peer::AppMaster(app, _), ControlMessage::Allowance(allowance)) => {
+                    self.allowances.insert(app, allowance);
+                }
                 (Peer::Client(_), ControlMessage::Reply { id, reply }) => {
                     self.replies.push((id, reply));
                 }

@@ -90,6 +90,8 @@ fn operator() -> Endpoints {
         .routes(routes!(preview::scale))
         .routes(routes!(autoscaling::autoscale))
         .routes(routes!(autoscaling::preview))
+        .routes(routes!(autoscaling::hold))
+        .routes(routes!(autoscaling::release))
         .routes(routes!(quarantine::records))
         .routes(routes!(output::latest))
         .routes(routes!(state::key))

@@ -1,10 +1,12 @@
-//! The option `--executors` with a range, and what `app` shows of it.
+//! The option `--executors` with a range, what `app` shows of it, and holding its size.
 
 use std::str::FromStr;
 
 use gear_core::control::ExecutorRange;
+use serde_json::json;
 
-use super::apps::dated;
+use super::apps::{dated, path};
+use super::output::Output;
 use super::{CliError, CliResult};
 use crate::cluster::api::Code;
 use crate::cluster::api::types::{AppState, AppSummary, Autoscaling};
@@ -51,6 +53,16 @@ pub(super) async fn status(client: &Client) -> CliResult<Autoscaling> {
     })
 }
 
+pub(super) async fn hold(
+    client: &Client,
+    app: &str,
+    holds: bool,
+    mut out: Output<'_>,
+) -> CliResult {
+    let path = path(app) + if holds { "/hold" } else { "/release" };
+    out.done(&client.post(&path, &json!({})).await?)
+}
+
 /// The range of an app and its last decisions, each line with its name.
 pub(super) fn lines(all: &Autoscaling, app: &AppSummary) -> Vec<(&'static str, String)> {
     let Some(app) = all.apps.iter().find(|it| it.app == app.app) else {
@@ -62,6 +74,12 @@ pub(super) fn lines(all: &Autoscaling, app: &AppSummary) -> Vec<(&'static str, S
     let last = &app.decisions[app.decisions.len().saturating_sub(DECISIONS_SHOWN)..];
     let last =
         last.iter().map(|it| ("", format!("{}: {}", dated(Some(it.at as u64), None), it.text)));
-    let range = format!("{}..{} executors, wants {}", app.min, app.max, app.wanted);
+    let range = match app.held {
+        true => format!(
+            "{}..{} executors, held until `gear-node scale {} --release`",
+            app.min, app.max, app.app
+        ),
+        false => format!("{}..{} executors, wants {}", app.min, app.max, app.wanted),
+    };
     [("autoscaling", range)].into_iter().chain(last).collect()
 }

@@ -69,6 +69,12 @@ pub(super) struct Scale {
     /// 2..16, the app follows its load
     #[arg(long, value_name = "N")]
     executors: Option<Executors>,
+    /// Pause autoscaling: keep an app with a range at its present size, without a restart
+    #[arg(long, conflicts_with_all = ["parallelism", "executors", "dry_run"])]
+    hold: bool,
+    /// Let an app that is held follow its load again
+    #[arg(long, conflicts_with_all = ["parallelism", "executors", "dry_run", "hold"])]
+    release: bool,
     /// Return at once, without waiting for the first epoch of the new version. If the app keeps its
     /// number, the command waits all the same until the change is done
     #[arg(long)]
@@ -145,6 +151,9 @@ async fn keep_state(client: &Client, app: &str, request: &UpdateRequest, name: &
 }
 
 pub(super) async fn scale(client: &Client, what: &Scale, out: Output<'_>) -> CliResult {
+    if what.hold || what.release {
+        return autoscaling::hold(client, &what.app, what.hold, out).await;
+    }
     if what.parallelism.is_empty() && what.executors.is_none() {
         let text = "give an operator and its number of tasks, such as count=8, or --executors";
         return Err(CliError::Usage(text.into()));

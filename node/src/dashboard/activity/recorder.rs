@@ -1,6 +1,6 @@
 //! Remembers what the apps did whose app masters run on this node, for charts.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -13,7 +13,7 @@ use super::view::sum;
 use super::{AppActivity, AppHistory, AppView, EpochInfo, Halt, ProcessorView, Rescaled};
 
 /// Metrics of a point.
-pub(crate) const POINT_METRICS: usize = 9;
+pub(crate) const POINT_METRICS: usize = 10;
 /// Points of the last two minutes: a node gets one report per second.
 const FINE_POINTS: usize = 120;
 /// Points of the last two hours, and the time between them.
@@ -25,7 +25,7 @@ const GAP: Duration = Duration::from_secs(10);
 const KEPT: Duration = Duration::from_secs(2 * 60 * 60);
 /// Apps that are remembered after their end at most: the masters remember as many.
 const ENDED_MAX: usize = 200;
-/// Points of processors that are kept at most, of all apps together: 72 MB. If the processors of an
+/// Points of processors that are kept at most, of all apps together: 80 MB. If the processors of an
 /// app do not fit, only the app itself has a history.
 const POINTS_MAX: usize = 2_000_000;
 
@@ -247,7 +247,8 @@ impl Recorded {
         }
         let shown = if self.reserved > 0 { view.processors.as_slice() } else { &[] };
         let processors = shown.iter().map(|it| point(it, view.at)).collect();
-        self.add(Row { at: view.at, app: total(&view), processors });
+        let executors = figures.placement.values().collect::<BTreeSet<_>>().len();
+        self.add(Row { at: view.at, app: total(&view, executors), processors });
         if now.duration_since(self.coarse_at) >= COARSE_INTERVAL {
             self.coarse_at = now;
             self.thin_out();
@@ -379,11 +380,12 @@ fn point(of: &ProcessorView, at: f64) -> Point {
         lag(of.watermark_us, at),
         known(of.latency_p99_seconds),
         known(of.busy_most),
+        f32::NAN,
     ]
 }
 
 /// The point of a whole app.
-fn total(of: &AppView) -> Point {
+fn total(of: &AppView, executors: usize) -> Point {
     let all = || of.processors.iter();
     let sinks = all().filter(|it| it.is(ProcessorKind::Sink));
     let sources = all().filter(|it| it.is(ProcessorKind::Source));
@@ -400,6 +402,7 @@ fn total(of: &AppView) -> Point {
         lag(clock, of.at),
         known(most(|it| it.latency_p99_seconds)),
         known(most(|it| it.busy_most)),
+        known((executors > 0).then_some(executors as f64)),
     ]
 }
 

@@ -329,6 +329,10 @@ pub struct AppHistory {
     /// has answered.
     #[serde(default)]
     pub busy_most: Vec<Option<f32>>,
+    /// The executors that run tasks of the app; null for a processor. Empty if a node of an earlier
+    /// version has answered.
+    #[serde(default)]
+    pub executors: Vec<Option<f32>>,
     /// When processors of the app got other numbers of tasks while it ran, the oldest change first.
     /// The length of this list is its own.
     #[serde(default)]
@@ -363,6 +367,7 @@ impl AppHistory {
             &mut self.clock_lag_seconds,
             &mut self.latency_p99_seconds,
             &mut self.busy_most,
+            &mut self.executors,
         ]
     }
 

@@ -16,7 +16,7 @@ use super::handover::{is_renamed, takes_over};
 use crate::collect::CollectMap;
 use crate::control::{ProcessId, Resources, Wish};
 use crate::id::{AppId, NodeId};
-use crate::master::duties::placement::needs;
+use crate::master::duties::placement::{needs, request};
 use crate::master::duties::requests::known;
 use crate::master::duties::supervision::BINARY_NODES_MAX;
 use crate::master::duties::{Change, View, Workers};
@@ -173,6 +173,23 @@ impl Room {
         let mut room = Self { workers, takeovers: takeovers.into_values().collect(), blocklisted };
         room.drain_blocklisted(true);
         (0..room.takeovers.len()).for_each(|at| room.reserve(at));
+        room
+    }
+
+    /// The room that there will be when the processes have exited that were ordered to.
+    #[inline]
+    pub(in crate::master::duties) fn after_exits(view: &View<'_>, change: &Change) -> Self {
+        let mut room = Self::new(view, change, None);
+        for (node, process) in occupants(view.workers, view.state) {
+            let Some(app) = view.state.app(process.app) else { continue };
+            let is_assigned = app.outcome.is_none()
+                && app
+                    .processes(process.app)
+                    .any(|(it, to)| it == process && to.place.is_some_and(|it| it.worker == node));
+            if !is_assigned {
+                room.vacate(node, &request(view.inputs, process.app, app, process.role));
+            }
+        }
         room
     }
 

@@ -13,6 +13,7 @@ use crate::fault::{Fault, Faults};
 use crate::id::{AppId, RequestId};
 use crate::limits::RESTARTS_MAX;
 use crate::master::duties::placement::needs;
+use crate::master::duties::preemption::vacate_surplus;
 use crate::master::duties::requests::{
     admit, answered, check, done, is_done, known, no_app, on_wish,
 };
@@ -100,6 +101,7 @@ fn missing_room(view: &View<'_>, old: AppId, spec: &AppSpec, change: &Change) ->
     let submission = Submission { spec: spec.clone(), ..Submission::default() };
     let new = App { submission: Some(Max(submission)), ..App::default() };
     let mut room = Room::new(view, change, Some(old));
+    vacate_surplus(view, old, spec.priority, &mut room);
     let answers = room.place(&needs(view.inputs, old, &new), view.scheduler);
     let placed: usize = answers.iter().map(|answer| answer.placed.len()).sum();
     let missing = (1 + spec.executors as usize).saturating_sub(placed);

@@ -1,20 +1,23 @@
 //! Endpoints for apps that scale themselves within a range of executors.
 
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use axum::Json;
 use axum::extract::{Path, State};
+use axum::response::Response;
 use gear_core::change::ChangeRequest;
 use gear_core::compat::JobArguments;
-use gear_core::control::{AUTOSCALING_SINCE, Decision, ExecutorRange};
+use gear_core::control::{AUTOSCALING_SINCE, Decision, ExecutorRange, Reply, Request};
 
 use super::preview::preview_of;
 use super::versions::change;
 use crate::cluster::api::apps::TAG;
 use crate::cluster::api::http::errors::{Code, Problem};
 use crate::cluster::api::http::extract::{Forwarded, Idempotency, Json as Body};
+use crate::cluster::api::nodes::incidents::advised;
 use crate::cluster::api::types::{
-    AutoscaleRequest, AutoscaledApp, Autoscaling, ChangePreview, ScalingDecision, Submitted,
+    AutoscaleRequest, AutoscaledApp, Autoscaling, ChangePreview, Done, ScalingDecision, Submitted,
 };
 use crate::cluster::api::{Api, Digest};
 use crate::cluster::metrics::since_epoch;
@@ -49,12 +52,18 @@ impl AutoscaleRequest {
     responses((status = 200, body = Autoscaling), (status = "default", body = Problem)))]
 pub(crate) async fn get(State(api): State<Api>) -> Result<Json<Autoscaling>, Problem> {
     let (status, now) = (api.autoscaling().await?, since_epoch(SystemTime::now()));
+    // A leader of an earlier version refuses the question, and holds no app.
+    let held = match api.ask(Request::Held).await {
+        Ok(Reply::Held(apps)) => apps,
+        _ => BTreeSet::new(),
+    };
     let dated = |it: Decision| ScalingDecision { at: now - it.age.as_secs_f64(), text: it.text };
     let apps = status.apps.into_iter().map(|(app, it)| AutoscaledApp {
         app: app.0,
         min: it.range.min,
         max: it.range.max,
         wanted: it.wanted,
+        held: held.contains(&app),
         decisions: it.decisions.into_iter().map(dated).collect(),
     });
     Ok(Json(Autoscaling { nodes_wanted: status.nodes_wanted, apps: apps.collect() }))
@@ -85,4 +94,29 @@ pub(crate) async fn preview(
     Body(request): Body<AutoscaleRequest>,
 ) -> Result<Json<ChangePreview>, Problem> {
     preview_of(&api, api.app(&app).await?, &request.to_change()?).await
+}
+
+/// Holds an app with a range at its present size, also in later versions. No task restarts.
+#[utoipa::path(post, path = "/apps/{app}/hold", tag = TAG, params(("app" = String, Path)),
+    responses((status = 200, body = Done), (status = "default", body = Problem)))]
+pub(crate) async fn hold(
+    State(api): State<Api>,
+    Path(app): Path<String>,
+) -> Result<Response, Problem> {
+    let app = api.app(&app).await?;
+    api.ask(Request::Hold { app: app.app, holds: true }).await?;
+    let advice = format!("; `gear-node scale {} --release` ends that", app.name);
+    Ok(advised(format!("`{}` is held at its size", app.name), &advice))
+}
+
+/// Lets an app that is held follow its load again.
+#[utoipa::path(post, path = "/apps/{app}/release", tag = TAG, params(("app" = String, Path)),
+    responses((status = 200, body = Done), (status = "default", body = Problem)))]
+pub(crate) async fn release(
+    State(api): State<Api>,
+    Path(app): Path<String>,
+) -> Result<Json<Done>, Problem> {
+    let app = api.app(&app).await?;
+    api.ask(Request::Hold { app: app.app, holds: false }).await?;
+    Ok(Json(Done { done: format!("`{}` is not held at its size", app.name) }))
 }

@@ -12,7 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use gear_core::compat::ReasonKind;
-use gear_core::control::{AppStatus, Grant, ProcessId, Removal, Role};
+use gear_core::control::{AppStatus, AutoscalingStatus, Grant, ProcessId, Removal, Role};
 use gear_core::id::MasterTerm;
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -256,10 +256,11 @@ fn incidents_here(api: &Api, removed: &BTreeMap<ProcessId, Removal>) -> Vec<Inci
                 let moved = format!("its work has moved to {}", api.others().name(*to));
                 if kind == ReasonKind::Stopped { moved } else { format!("{moved}; {reason}") }
             }
+            (Some(Removal::Released), _) => "its app has scaled down".into(),
             (Some(Removal::Lost(why)), ReasonKind::Stopped) => format!("{reason}: {why}"),
             _ => reason,
         },
-        planned: matches!(removed.get(&process), Some(Removal::Moved(_))),
+        planned: matches!(removed.get(&process), Some(Removal::Moved(_) | Removal::Released)),
         ..Incident::default()
     };
     let roll_back = |it: RollBack| Incident {
@@ -289,6 +290,23 @@ fn incidents_here(api: &Api, removed: &BTreeMap<ProcessId, Removal>) -> Vec<Inci
     all
 }
 
+/// The decisions of the apps that scale themselves, each with the node of its app master.
+fn decisions(status: AutoscalingStatus, apps: &[AppStatus]) -> impl Iterator<Item = Incident> {
+    let now = since_epoch(SystemTime::now());
+    status.apps.into_iter().flat_map(move |(app, scaled)| {
+        let master = apps.iter().find(|it| it.app == app).and_then(|it| it.app_master.as_ref());
+        let node = master.map(|it| node_text(it.worker)).unwrap_or_default();
+        scaled.decisions.into_iter().map(move |it| Incident {
+            at: now - it.age.as_secs_f64(),
+            kind: IncidentKind::Autoscaling,
+            node: node.clone(),
+            app: Some(app.0),
+            text: it.text,
+            ..Incident::default()
+        })
+    })
+}
+
 /// Lists what has happened on all nodes: why processes have ended, when tasks were rolled back,
 /// which master became the leader, and who has changed what.
 #[utoipa::path(get, path = "/incidents", operation_id = "list_incidents", tag = TAG,
@@ -312,7 +330,9 @@ pub(crate) async fn list(
     };
     let masters =
         async { if forwarded { None } else { tokio::try_join!(api.apps(), api.cluster()).ok() } };
-    let (health, masters, others) = tokio::join!(
+    let scaled = async { if forwarded { None } else { api.autoscaling().await.ok() } };
+    let (scaled, health, masters, others) = tokio::join!(
+        timeout(MASTERS_TIME_MAX, scaled),
         timeout(MASTERS_TIME_MAX, api.health()),
         timeout(MASTERS_TIME_MAX, masters),
         others
@@ -327,6 +347,9 @@ pub(crate) async fn list(
                 all.missing.push(format!("{}: {}", api.others().name(node), problem(&error)));
             }
         }
+    }
+    if let (Ok(Some(scaled)), Ok(Some(((apps, _), _)))) = (scaled, &masters) {
+        all.incidents.extend(decisions(scaled, apps));
     }
     all.incidents.retain(|it| app.is_none() || it.app == app);
     all.incidents.sort_by(|a, b| b.at.total_cmp(&a.at));

@@ -248,7 +248,11 @@ impl Backend for Double {
         }
         let read = matches!(
             request,
-            Request::Apps | Request::Cluster | Request::Health | Request::Autoscaling
+            Request::Apps
+                | Request::Cluster
+                | Request::Health
+                | Request::Autoscaling
+                | Request::Held
         );
         if let Some(refused) = self.refuses.lock().expect("not poisoned").clone().filter(|_| !read)
         {
@@ -271,6 +275,7 @@ impl Backend for Double {
             }
             Request::Cluster => Reply::Cluster(self.cluster()),
             Request::Autoscaling => Reply::Autoscaling(Default::default()),
+            Request::Held => Reply::Held([].into()),
             Request::Health => Reply::Health(self.health.lock().expect("not poisoned").clone()),
             Request::Update { only_check: true, .. } => Reply::Done,
             Request::Submit(_) | Request::Restart { .. } | Request::Update { .. } => {

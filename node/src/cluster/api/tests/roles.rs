@@ -63,6 +63,8 @@ const ENDPOINTS: &[(&str, &str, Option<Role>)] = &[
     ("POST", "/api/v1/apps/{app}/rollback", Some(Role::Operator)),
     ("POST", "/api/v1/apps/{app}/rollback/preview", Some(Role::Operator)),
     ("GET", "/api/v1/autoscaling", Some(Role::Viewer)),
+    ("POST", "/api/v1/apps/{app}/hold", Some(Role::Operator)),
+    ("POST", "/api/v1/apps/{app}/release", Some(Role::Operator)),
     ("POST", "/api/v1/apps/{app}/autoscale", Some(Role::Operator)),
     ("POST", "/api/v1/apps/{app}/autoscale/preview", Some(Role::Operator)),
     ("POST", "/api/v1/apps/{app}/scale", Some(Role::Operator)),

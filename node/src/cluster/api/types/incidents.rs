@@ -50,6 +50,8 @@ pub enum IncidentKind {
     Action,
     /// A master became the leader.
     Leader,
+    /// An app with a range of executors has decided about its size.
+    Autoscaling,
     /// A kind that this version does not know.
     #[default]
     #[serde(other)]

@@ -1,0 +1,257 @@
+//! Takes executors back that apps with a range have above their minimum. Their room goes to apps of
+//! a higher priority, and to the processes of drained nodes.
+//!
+//! The leader names the executors, and the app master moves their tasks by an ordinary step. So
+//! nothing rolls back. The choice follows from the state, and is made again with each decision.
+
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use core::slice;
+
+use super::autoscaling::{demand, granted, is_quiet, release, unclaimed_room};
+use super::placement::request;
+use super::versions::room::Room;
+use super::{Change, View};
+use crate::collect::CollectMap;
+use crate::control::{Allowance, ProcessId, Role, Wish};
+use crate::fault::NoFaults;
+use crate::id::{AppId, ExecutorId, NodeId};
+use crate::master::state::App;
+use crate::request::Level;
+use crate::scheduler::{Request, covers, sum};
+use crate::time::{Duration, Time, seconds};
+
+/// After this time an executor is ended although it has tasks, which then roll back. Its app may be
+/// unable to take a step, or be built with a version of Gear that gives nothing back.
+const YIELD_PATIENCE: Duration = seconds(60);
+
+/// What the leader asks of the apps that have a range.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Preemption {
+    allowances: BTreeMap<AppId, Allowance>,
+    /// Since when each of these apps has been asked for an executor.
+    since: BTreeMap<AppId, Time>,
+}
+
+/// An app that has more executors than its minimum.
+struct Donor {
+    /// What one of its executors requires.
+    request: Request,
+    /// How many it can still give.
+    surplus: usize,
+    /// Those that stay so far, the newest first.
+    executors: Vec<(ExecutorId, NodeId)>,
+    allowance: Allowance,
+}
+
+/// A process that needs room.
+struct Claim {
+    request: Request,
+    /// The process and its node, if that is drained. Then apps of any priority give way.
+    drained: Option<(ProcessId, NodeId)>,
+}
+
+impl Preemption {
+    pub(super) fn allowance(&self, app: AppId) -> Allowance {
+        self.allowances.get(&app).cloned().unwrap_or_default()
+    }
+
+    /// Chooses the executors that have to go, and ends those that run no task any more. It does
+    /// nothing if this change already concerns a process, because that may change the choice.
+    #[inline]
+    pub(super) fn reclaim(&mut self, view: &View<'_>, change: &mut Change) {
+        if !is_quiet(view, change) {
+            return;
+        }
+        let mut donors = donors(view);
+        let claims = if donors.is_empty() { Vec::new() } else { claims(view) };
+        if !claims.is_empty() {
+            let mut room = Room::after_exits(view, change);
+            claims.iter().for_each(|claim| make_room(view, claim, &mut donors, &mut room));
+        }
+        self.allowances = donors.into_iter().map(|it| (it.request.app, it.allowance)).collect_map();
+        self.note_full(view, change);
+        self.since.retain(|id, _| self.allowances.get(id).is_some_and(|it| !it.leaving.is_empty()));
+        for (id, allowance) in self.allowances.iter().filter(|(_, it)| !it.leaving.is_empty()) {
+            let is_late =
+                view.now.since(*self.since.entry(*id).or_insert(view.now)) >= YIELD_PATIENCE;
+            let spare =
+                view.state.app(*id).and_then(|app| demand(view, *id, app)).map(|it| &it.1.spare);
+            for executor in &allowance.leaving {
+                let is_spare = spare.is_some_and(|spare| spare.contains(executor));
+                if is_spare || is_late {
+                    release(*id, *executor, change);
+                    self.since.remove(id);
+                }
+                if is_late && !is_spare {
+                    let (seconds, other) = (YIELD_PATIENCE.as_secs(), &allowance.needed_by);
+                    let text = format!(
+                        "{id} has not given {executor} back within {seconds} s, so it is ended to \
+                         make room for {other}"
+                    );
+                    change.notice(Level::Warning, text);
+                }
+            }
+        }
+    }
+
+    /// Tells the apps that want more executors than there is room for how many they can have.
+    fn note_full(&mut self, view: &View<'_>, change: &Change) {
+        let mut room = None;
+        for (id, app) in view.state.running() {
+            let Some((wanted, _)) = demand(view, id, app) else { continue };
+            let placed = granted(app).filter(|(_, it)| it.place.is_some()).count();
+            let leaving = self.allowances.get(&id).map_or(0, |it| it.leaving.len());
+            if placed.saturating_sub(leaving) >= wanted {
+                continue;
+            }
+            let one = request(view.inputs, id, app, Role::Executor(ExecutorId(1)));
+            // An executor that waits after a failure has the room that is kept for it.
+            let has_room = match granted(app).count() > placed {
+                true => Room::new(view, change, None).has_other(&one),
+                false => room
+                    .get_or_insert_with(|| unclaimed_room::<NoFaults>(view, change))
+                    .has_other(&one),
+            };
+            if leaving > 0 || !has_room {
+                self.allowances.entry(id).or_default().room =
+                    Some(placed.saturating_sub(leaving) as u32);
+            }
+        }
+    }
+}
+
+/// The apps that can give executors back, the first one first.
+fn donors(view: &View<'_>) -> Vec<Donor> {
+    let donor = |(id, app): (AppId, &App)| {
+        demand(view, id, app).filter(|_| !view.state.is_held(app))?;
+        // One that is about to be replaced has its new place already.
+        let moves = |executor| {
+            app.executors().any(|(_, it)| it.replaces == Some(executor) && it.place.is_some())
+        };
+        let placed = granted(app).filter_map(|(executor, it)| Some((executor, it.place?.worker)));
+        let mut executors: Vec<_> = placed.collect();
+        let surplus = executors.len().saturating_sub(app.spec().range()?.min as usize);
+        executors.retain(|(executor, _)| !moves(*executor));
+        executors.reverse();
+        let request = request(view.inputs, id, app, Role::Executor(ExecutorId(1)));
+        (surplus > 0).then(|| Donor {
+            request,
+            surplus,
+            executors,
+            allowance: Allowance::default(),
+        })
+    };
+    let mut donors: Vec<_> = view.state.running().filter_map(donor).collect();
+    donors.sort_by_key(|it| (it.request.priority, Reverse(it.surplus)));
+    donors
+}
+
+/// The processes that need room: those of drained nodes, and then the others by their priority.
+fn claims(view: &View<'_>) -> Vec<Claim> {
+    let mut claims = Vec::new();
+    // A version that prepares will have the room of the one before.
+    let runs = |(_, app): &(AppId, &App)| app.wish.0 == Wish::Run && app.master.is_some();
+    for (id, app) in view.state.running().filter(runs) {
+        let claim = |role, drained| Claim { request: request(view.inputs, id, app, role), drained };
+        let moves =
+            |role| app.executors().any(|(_, it)| it.replaces.map(Role::Executor) == Some(role));
+        for (process, assignment) in app.processes(id) {
+            match assignment.place.map(|place| place.worker) {
+                None => {
+                    // The replacement of an executor on a drained node may have failed.
+                    let old = assignment.replaces.and_then(|old| {
+                        let node = app.executors.get(old.0.into())?.get().place?.worker;
+                        let old = ProcessId { app: id, role: Role::Executor(old) };
+                        view.state.drains.contains(&node).then_some((old, node))
+                    });
+                    claims.push(claim(process.role, old));
+                }
+                Some(node) if view.state.drains.contains(&node) && !moves(process.role) => {
+                    claims.push(claim(process.role, Some((process, node))));
+                }
+                Some(_) => {}
+            }
+        }
+        let more = demand(view, id, app)
+            .map_or(0, |(wanted, _)| wanted.saturating_sub(granted(app).count()));
+        claims.extend((0..more).map(|_| claim(Role::Executor(ExecutorId(1)), None)));
+    }
+    claims.sort_by_key(|it| (it.drained.is_none(), Reverse(it.request.priority)));
+    claims
+}
+
+impl Claim {
+    fn may_take_from(&self, donor: &Donor) -> bool {
+        self.drained.is_some() || donor.request.priority < self.request.priority
+    }
+
+    fn in_words(&self, view: &View<'_>) -> String {
+        let name = view.state.app(self.request.app).map_or("", |app| &app.spec().name);
+        match self.drained {
+            Some((_, node)) => format!("the drain of {node}"),
+            None => format!("`{name}`, which has a higher priority"),
+        }
+    }
+}
+
+impl Donor {
+    fn give(&mut self, executor: ExecutorId, needed_by: String) {
+        self.executors.retain(|(other, _)| *other != executor);
+        self.surplus -= 1;
+        self.allowance.leaving.insert(executor);
+        self.allowance.needed_by = needed_by;
+    }
+}
+
+/// Finds a place for a claim, and takes executors from the donors if there is none.
+fn make_room(view: &View<'_>, claim: &Claim, donors: &mut [Donor], room: &mut Room) {
+    let place = |room: &mut Room| {
+        room.place(slice::from_ref(&claim.request), view.scheduler)
+            .iter()
+            .any(|it| it.waiting.is_none())
+    };
+    if claim.drained.is_none() && !donors.iter().any(|it| claim.may_take_from(it)) || place(room) {
+        return;
+    }
+    if let Some((ProcessId { app, role: Role::Executor(executor) }, _)) = claim.drained
+        && let Some(own) = donors.iter_mut().find(|it| it.request.app == app && it.surplus > 0)
+    {
+        return own.give(executor, claim.in_words(view));
+    }
+    let workers = room.workers().filter(|it| it.could_ever_run(&claim.request));
+    let choices = workers.filter_map(|worker| {
+        let (mut free, mut taken) = (worker.free(), Vec::new());
+        for (at, donor) in donors.iter().enumerate().filter(|(_, it)| claim.may_take_from(it)) {
+            let here = donor.executors.iter().filter(|(_, node)| *node == worker.node);
+            for (executor, _) in here.take(donor.surplus) {
+                if !covers(free, claim.request.resources) {
+                    free = sum(free, donor.request.resources);
+                    taken.push((at, *executor));
+                }
+            }
+        }
+        covers(free, claim.request.resources).then_some((taken, worker.node))
+    });
+    let cost = |(taken, _): &(Vec<(usize, ExecutorId)>, NodeId)| {
+        (taken.last().map(|(donor, _)| *donor), taken.len(), Reverse(taken.first().map(|it| it.1)))
+    };
+    let Some((taken, node)) = choices.min_by_key(cost) else { return };
+    for (at, executor) in taken {
+        donors[at].give(executor, claim.in_words(view));
+        room.vacate(node, &donors[at].request);
+    }
+    place(room);
+}
+
+/// Counts the executors as gone that others would give back for this version of an app.
+pub(super) fn vacate_surplus(view: &View<'_>, app: AppId, priority: i32, room: &mut Room) {
+    let gives = |it: &&Donor| it.request.app != app && it.request.priority < priority;
+    for donor in donors(view).iter().filter(gives) {
+        let surplus = donor.executors.iter().take(donor.surplus);
+        surplus.for_each(|(_, node)| room.vacate(*node, &donor.request));
+    }
+}
