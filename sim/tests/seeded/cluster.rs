@@ -87,6 +87,8 @@ bugs! {
     silence_is_idleness: SilenceIsIdleness, 16, "autoscaling:";
     release_before_step: ReleaseBeforeStep, 13, "without a fault";
     seats_from_spec: SeatsFromSpec, 31, "tasks run on";
+    counts_later_partitions: CountsLaterPartitions, 34, "autoscaling:";
+    ask_without_flow_control: AskWithoutFlowControl, 14, "autoscaling:";
     step_counts_as_restart: StepCountsAsRestart, 0, "a restart is counted";
 }
 

@@ -26,19 +26,27 @@ pub struct ModelConsumers {
     cluster: ModelCluster,
     random: SplitMix,
     mixes: bool,
+    is_prompt: bool,
 }
 
 impl ModelConsumers {
     /// Consumers of this cluster.
     #[must_use]
     pub const fn new(cluster: ModelCluster, seed: u64) -> Self {
-        Self { cluster, random: SplitMix(seed), mixes: false }
+        Self { cluster, random: SplitMix(seed), mixes: false, is_prompt: false }
     }
 
     /// Sets whether batches may have records of several partitions.
     #[must_use]
     pub const fn mixing(mut self, mixes: bool) -> Self {
         self.mixes = mixes;
+        self
+    }
+
+    /// Lets consumers return a record whenever one waits, as a client does that has fetched ahead.
+    #[must_use]
+    pub const fn prompt(mut self) -> Self {
+        self.is_prompt = true;
         self
     }
 }
@@ -74,6 +82,7 @@ impl Consumers for ModelConsumers {
             reads: Vec::new(),
             ends: false,
             mixes: self.mixes,
+            is_prompt: self.is_prompt,
             later: None,
             pause: None,
             topics_seen: 0,
@@ -91,6 +100,7 @@ struct ModelConsumer {
     reads: Vec<Reading>,
     ends: bool,
     mixes: bool,
+    is_prompt: bool,
     /// An event that came up while a batch was filled; it follows the batch.
     later: Option<Event>,
     /// The round and the partitions of a pause that has not taken effect yet.
@@ -128,7 +138,7 @@ impl Consumer for ModelConsumer {
         if let Some(batch) = self.topic_ids() {
             return Some(Event::Batch(batch));
         }
-        if self.random.below(3) == 0 {
+        if self.random.below(3) == 0 && !self.is_prompt {
             return None;
         }
         if let Some(event) = self.later.take() {

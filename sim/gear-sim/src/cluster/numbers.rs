@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use gear_connectors::kafka::model::{ModelCluster, ModelRecord};
 use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::source::{Advance, LAG_RECORDS, Source, SourceConnector, SourceContext};
 use gear_core::api::{ConnectorFigure, Files, Record};
@@ -14,6 +15,9 @@ use gear_core::message::{Partition, Pending};
 use gear_core::time::{Duration, EventTime, Time};
 
 use crate::random::mix;
+
+/// The topic that has the input if it is in Kafka.
+pub(super) const TOPIC: &str = "numbers";
 
 /// A count of numbers, and their sum.
 type Totals = (u64, u64);
@@ -35,6 +39,8 @@ pub(super) struct Ledger {
     /// How far any attempt has read each partition.
     read: Vec<u64>,
     has_ended: bool,
+    /// The cluster that gets what is offered, if the job reads from Kafka.
+    kafka: Option<ModelCluster>,
     committed: BTreeMap<(u64, u64, u32), Totals>,
 }
 
@@ -48,11 +54,44 @@ impl Ledger {
         let more = self.rate * now.since(self.offered_at).as_secs_f64();
         self.offered.iter_mut().for_each(|offered| *offered += more);
         self.offered_at = now;
+        let Some(kafka) = &self.kafka else { return };
+        for (partition, offered) in (0_u32..).zip(&self.offered) {
+            kafka.with(TOPIC, partition, |log| {
+                for offset in log.end()..*offered as u64 {
+                    let value = Some((u64::from(partition) << 40 | offset).to_le_bytes().into());
+                    log.append(ModelRecord { value, ..ModelRecord::default() }, None);
+                }
+            });
+        }
     }
 
-    /// Takes the backlog back, and continues at this rate. Without one, the input ends.
+    /// Offers the input in a new cluster of Kafka.
+    pub(super) fn move_to_kafka(&mut self) -> ModelCluster {
+        let kafka = self.kafka.insert(ModelCluster::new());
+        kafka.create(TOPIC, self.read.len() as u32);
+        kafka.clone()
+    }
+
+    /// Notes that a job has read this value from Kafka, and returns its number.
+    pub(super) fn take(&mut self, value: &[u8]) -> u64 {
+        let place = u64::from_le_bytes(value.try_into().expect("the ledger has written it"));
+        let (partition, offset) = ((place >> 40) as usize, place & ((1 << 40) - 1));
+        self.read[partition] = self.read[partition].max(offset + 1);
+        number_at(partition, offset)
+    }
+
+    /// True if the input has ended, and the sink has committed as many records.
+    pub(super) fn is_through(&self) -> bool {
+        let committed: u64 = self.committed.values().map(|(count, _)| count).sum();
+        self.has_ended && committed >= self.offered.iter().map(|it| *it as u64).sum()
+    }
+
+    /// Takes the backlog back unless it is in Kafka, and continues at this rate. Without one, the
+    /// input ends.
     pub(super) fn restart(&mut self, rate: Option<f64>) {
-        self.offered = self.read.iter().map(|read| *read as f64).collect();
+        if self.kafka.is_none() {
+            self.offered = self.read.iter().map(|read| *read as f64).collect();
+        }
         (self.rate, self.has_ended) = (rate.unwrap_or(0.0), rate.is_none());
     }
 

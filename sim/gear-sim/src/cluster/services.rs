@@ -196,8 +196,16 @@ impl World<'_> {
     ) {
         if let IoRequest::Ask(question) = &request {
             self.seen(ASKED);
-            let result = answer(question, &mut self.random.io);
-            let at = Time(self.now.0 + 1 + self.random.io.below(self.setup.slow.io));
+            let (result, at) = match self.work.service(self.now) {
+                Some((takes, true)) => (question.answer_now(), self.now + takes),
+                Some((takes, false)) => {
+                    (Err(question.failed("it is down".into())), self.now + takes)
+                }
+                None => (
+                    answer(question, &mut self.random.io),
+                    Time(self.now.0 + 1 + self.random.io.below(self.setup.slow.io)),
+                ),
+            };
             let input = ProcessInput::IoDone { task, token, result };
             self.push(at, Event::Hear { process, input });
             return;

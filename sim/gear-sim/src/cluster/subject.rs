@@ -432,6 +432,13 @@ pub trait Work {
         None
     }
 
+    /// How long the job's service takes for a request at this time, and whether it answers then.
+    /// `None` leaves both to chance.
+    fn service(&self, now: Time) -> Option<(Duration, bool)> {
+        let _ = now;
+        None
+    }
+
     /// The most records that a source reads in one time slice.
     fn records_per_turn(&self) -> usize {
         usize::MAX

@@ -2,21 +2,26 @@
 //! faults, updates, and nodes that come and go. [`rules`] says what has to be true.
 
 mod rules;
+mod sentences;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::f64::consts::PI;
-use std::sync::{Mutex, PoisonError};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
+use gear_connectors::kafka;
+use gear_connectors::kafka::model::ModelConsumers;
 use gear_connectors::model::ModelDisk;
 use gear_core::api::{Process, ProcessContext, States};
 use gear_core::control::{AppSpec, ExecutorRange};
 use gear_core::dag::fit_to_range;
-use gear_core::dsl::{App, Job, Settings};
+use gear_core::dsl::{App, Flow, Job, Settings, Stream};
 use gear_core::id::ProcessorId;
 use gear_core::time::{Duration, Time, WallTime};
 
 use self::rules::Rules;
-use super::numbers::Numbers;
+use super::numbers::{Numbers, TOPIC};
 use super::simulation::Ending;
 use super::{FaultKind, Faults, Jobs, Output, Planned, Real, Setup, Subject, Wanted, Work};
 use crate::random::{Part, Random, mix};
@@ -27,16 +32,17 @@ use crate::timed::spend;
 /// The scenario's name on the command line.
 pub(crate) const NAME: &str = "autoscaling";
 
-/// What a record costs in the slow stage.
-const COST: Duration = Duration::from_millis(5);
-/// The seconds in which the load is high.
+/// The second in which the load rises.
 const RISE: f64 = 15.0;
-const FALL: f64 = 85.0;
+/// The seconds in which the service is down. That is longer than the wait before a step down.
+const OUTAGE: Range<f64> = 50.0..200.0;
+/// The requests that a task has under way.
+const REQUESTS: u32 = 4;
 /// Timers take all executors for this long, at this interval.
 const BURST: Duration = Duration::from_secs(4);
 const BURST_MICROS: i64 = 25_000_000;
 
-/// What happens between [`RISE`] and [`FALL`].
+/// What happens between [`RISE`] and [`Plan::fall`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Shape {
     /// Four times the load.
@@ -46,6 +52,14 @@ enum Shape {
     Spikes,
     /// The load stays, and timers fire in bursts.
     Bursts,
+    /// A step that needs as many executors as there are partitions, and gains nothing before.
+    OddPartitions,
+    /// A step for which processes take seconds to start.
+    SlowStart,
+    /// A step in a job whose records take their time in a service.
+    SlowService,
+    /// The same, and then the service is down.
+    ServiceOutage,
     /// The others are steps that more executors cannot follow.
     HotKey,
     FewPartitions,
@@ -62,6 +76,10 @@ struct Plan {
     load: f64,
     is_source_slow: bool,
     reports_lag: bool,
+    /// The job has production's source for Kafka, on the model of a cluster.
+    reads_kafka: bool,
+    /// Another processor stands between the source and the operator that asks the service.
+    has_relay: bool,
     /// The sink has this many tasks, however many executors there are.
     fixed_sink: Option<u32>,
     has_faults: bool,
@@ -69,36 +87,69 @@ struct Plan {
 
 impl Plan {
     fn draw(random: &mut Random) -> Self {
-        use Shape::{Bursts, FewPartitions, FullCluster, HotKey, SlowSink, Spikes, Step, Wave};
-        let shapes =
-            [Step, Step, Wave, Spikes, Bursts, HotKey, FewPartitions, SlowSink, FullCluster];
-        let (shape, min) = (random.pick(&shapes), random.pick(&[1, 1, 2]));
+        use Shape::{Bursts, FewPartitions, FullCluster, HotKey, OddPartitions, ServiceOutage};
+        use Shape::{SlowService, SlowSink, SlowStart, Spikes, Step, Wave};
+        let helped = [Step, Step, Wave, Spikes, Bursts, OddPartitions, SlowStart, SlowService];
+        let others = [ServiceOutage, HotKey, FewPartitions, SlowSink, FullCluster];
+        let shape = random.pick(&[&helped[..], &others].concat());
+        let (min, max) = match (shape, random.pick(&[1, 1, 2])) {
+            (OddPartitions, _) => (2, 10),
+            (SlowStart, _) | (_, 1) => (1, 5),
+            _ => (2, 8),
+        };
+        let by_partitions = matches!(shape, FewPartitions | OddPartitions);
         Self {
-            range: ExecutorRange::new(min, 2 + 3 * min).expect("it is a range"),
+            range: ExecutorRange::new(min, max).expect("it is a range"),
             shape,
-            load: random.between(50, 65) as f64 / 100.0,
-            is_source_slow: shape == FewPartitions || shape != HotKey && random.permille(400),
+            load: random.between(if shape == OddPartitions { 63 } else { 50 }, 65) as f64 / 100.0,
+            is_source_slow: by_partitions || shape != HotKey && random.permille(400),
             reports_lag: random.permille(700),
+            reads_kafka: random.permille(if by_partitions { 700 } else { 100 }),
+            has_relay: random.permille(500),
             fixed_sink: random.pick(&[None, None, Some(1), Some(5)]).filter(|_| shape != SlowSink),
             has_faults: random.permille(500),
         }
     }
 
     fn partitions(&self) -> u32 {
-        if self.shape == Shape::FewPartitions { self.range.min + 1 } else { 40 }
+        match self.shape {
+            Shape::FewPartitions => self.range.min + 1,
+            Shape::OddPartitions => self.range.max,
+            _ => 40,
+        }
+    }
+
+    /// What a record costs in the slow stage. Long and wide runs have fewer records.
+    const fn cost(&self) -> Duration {
+        let has_few = self.asks() || matches!(self.shape, Shape::OddPartitions);
+        Duration::from_millis(if has_few { 20 } else { 5 })
+    }
+
+    const fn asks(&self) -> bool {
+        matches!(self.shape, Shape::SlowService | Shape::ServiceOutage)
+    }
+
+    fn is_service_down(&self, second: f64) -> bool {
+        self.shape == Shape::ServiceOutage && OUTAGE.contains(&second)
+    }
+
+    /// The second in which the load falls.
+    fn fall(&self) -> f64 {
+        if self.shape == Shape::ServiceOutage { OUTAGE.end + 40.0 } else { 85.0 }
     }
 
     /// Records a second in all partitions.
     fn rate(&self, second: f64) -> f64 {
+        let fall = self.fall();
         let times = match self.shape {
-            _ if !(RISE..FALL).contains(&second) => 1.0,
+            _ if !(RISE..fall).contains(&second) => 1.0,
             Shape::Bursts => 1.0,
-            Shape::Wave => 1.0 + 3.0 * (PI * (second - RISE) / (FALL - RISE)).sin(),
+            Shape::Wave => 1.0 + 3.0 * (PI * (second - RISE) / (fall - RISE)).sin(),
             Shape::Spikes if (second - RISE) % 50.0 > 12.0 => 1.0,
             _ => 4.0,
         };
-        let load = if second < FALL { times * self.load } else { 0.05 };
-        load * f64::from(self.range.min) / COST.as_secs_f64()
+        let load = if second < fall { times * self.load } else { 0.05 };
+        load * f64::from(self.range.min) / self.cost().as_secs_f64()
     }
 
     fn key(&self, number: u64) -> u64 {
@@ -124,12 +175,17 @@ impl Plan {
         let mut setup = Setup::draw_with_changes(seed, self.range.max, &wanted);
         setup.patience = Duration::from_secs(1_200);
         for machine in setup.machines.iter_mut().filter(|it| it.slots > 0) {
-            machine.slots = if self.shape == Shape::FullCluster { self.range.min } else { 3 };
+            let is_full = self.shape == Shape::FullCluster;
+            machine.slots =
+                if is_full { self.range.min } else { (self.range.max + 1).div_ceil(3).max(3) };
             // An administrator may drain all workers but one.
             machine.slots += u32::from(self.has_faults);
         }
         if !self.has_faults {
             setup.slow.network = setup.slow.network.min(1_000_000);
+            if self.shape == Shape::SlowStart {
+                setup.slow.spawn = 15_000_000_000;
+            }
             return setup;
         }
         // A process is lost around the first step, and a machine is away for long.
@@ -179,25 +235,66 @@ impl Process for Firing {
 struct Autoscaled {
     plan: Plan,
     numbers: Numbers,
+    disk: ModelDisk,
+    /// Kafka cannot take its backlog back when the load falls, so then records cost nothing.
+    is_free: Arc<AtomicBool>,
     rules: Mutex<Rules>,
 }
 
 impl Autoscaled {
     fn build(&self, parallelism: u32) -> Result<Job, String> {
-        let (plan, settings) = (self.plan, Settings { parallelism, key_groups: 120 });
-        let is_sink_slow = plan.shape == Shape::SlowSink;
-        let cost = |is_slow: bool| COST * u32::from(is_slow && !is_sink_slow);
-        let (of_source, of_count) = (cost(plan.is_source_slow), cost(!plan.is_source_slow));
-        let mut app = App::new(NAME, (), settings);
-        let read =
-            app.source("numbers", self.numbers.clone()).inspect("read", move |_| spend(of_source));
+        let mut app = App::new(NAME, (), Settings { parallelism, key_groups: 120 });
+        if self.plan.reads_kafka {
+            let numbers = self.numbers.clone();
+            let values = app.source(TOPIC, kafka::source("model", [TOPIC]).bytes());
+            self.read(values.map("number", move |value| numbers.ledger().take(value)));
+        } else {
+            self.read(app.source(TOPIC, self.numbers.clone()));
+        }
+        app.finish().map_err(|errors| format!("{errors:?}"))
+    }
+
+    /// Takes the time of a record, if it is called in the slow stage.
+    fn work(&self, is_slow: bool) -> impl Fn() + Clone + Send + Sync + use<> {
+        let (cost, is_free) = (self.plan.cost(), Arc::clone(&self.is_free));
+        move || spend(cost * u32::from(is_slow && !is_free.load(Ordering::Relaxed)))
+    }
+
+    /// True if a function of the job is the slow stage.
+    fn computes(&self) -> bool {
+        self.plan.shape != Shape::SlowSink && !self.plan.asks()
+    }
+
+    fn read(&self, numbers: Stream<u64, impl Flow<Out = u64>>) {
+        let work = self.work(self.computes() && self.plan.is_source_slow);
+        let read = numbers.inspect("read", move |_| work());
+        let ask = async |number: u64| Ok::<_, String>(number);
+        // Without a record that waits, the first ones of an outage would be quarantined sooner.
+        let (at_once, retries) = (REQUESTS as usize, 10);
+        match (self.plan.asks(), self.plan.has_relay) {
+            (false, _) => self.count(read),
+            (true, false) => self.count(read.ask("lookup", ask).at_once(at_once).retries(retries)),
+            (true, true) => {
+                let relayed = read.rebalance().map("relay", |number| number);
+                self.count(relayed.ask("lookup", ask).at_once(at_once).retries(retries));
+            }
+        }
+    }
+
+    fn count(&self, read: Stream<u64, impl Flow<Out = u64>>) {
+        let plan = self.plan;
+        let work = self.work(self.computes() && !plan.is_source_slow);
         let count = move |count: &mut u64, number: u64| {
-            spend(of_count);
+            work();
             Some(counted(number, plan.key(number), count))
         };
         let results = read.key_by(move |it| plan.key(*it)).scan("count", 0_u64, count);
         // All tasks share a target that is as fast as the first ones.
-        let write = move |tasks| spend(COST * u32::from(is_sink_slow) * tasks / plan.range.min);
+        let (is_slow, is_free) = (plan.shape == Shape::SlowSink, Arc::clone(&self.is_free));
+        let write = move |tasks| {
+            let is_slow = is_slow && !is_free.load(Ordering::Relaxed);
+            spend(plan.cost() * u32::from(is_slow) * tasks / plan.range.min);
+        };
         let (sum, firing) = (self.numbers.sum(write), Firing(BURST * plan.range.min / 500));
         match (plan.shape, plan.fixed_sink) {
             (Shape::Bursts, _) => {
@@ -206,7 +303,6 @@ impl Autoscaled {
             (_, Some(tasks)) => results.rebalance().set_parallelism(tasks).sink("sum", sum),
             (_, None) => results.sink("sum", sum),
         }
-        app.finish().map_err(|errors| format!("{errors:?}"))
     }
 
     fn fitted(&self) -> Result<(Job, BTreeSet<ProcessorId>), String> {
@@ -241,7 +337,25 @@ impl Work for Autoscaled {
     }
 
     fn files(&self) -> ModelDisk {
-        ModelDisk::new(0)
+        self.disk.clone()
+    }
+
+    fn goes_on(&self) -> bool {
+        self.plan.reads_kafka
+    }
+
+    fn is_through(&self, _: &Output<'_>) -> bool {
+        self.numbers.ledger().is_through()
+    }
+
+    fn service(&self, now: Time) -> Option<(Duration, bool)> {
+        let second = now.since(Time::ZERO).as_secs_f64();
+        let takes = if second < self.plan.fall() {
+            self.plan.cost() * REQUESTS
+        } else {
+            Duration::from_millis(1)
+        };
+        Some((takes, !self.plan.is_service_down(second)))
     }
 
     fn feed(&self, _: u64) {}
@@ -256,6 +370,8 @@ impl Work for Autoscaled {
 
     fn watch_process(&self, now: Time, local: Time, process: &dyn Subject) -> Result<(), String> {
         let mut rules = self.rules.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_fallen = now.since(Time::ZERO).as_secs_f64() >= self.plan.fall();
+        self.is_free.store(has_fallen && self.plan.reads_kafka, Ordering::Relaxed);
         let watched = rules.watch(&self.plan, now, local, process, &mut self.numbers.ledger());
         watched.map_err(|broken| format!("autoscaling: {broken}"))
     }
@@ -276,7 +392,12 @@ pub(crate) fn run(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let setup = plan.setup(seed, wanted, random);
     let mut numbers = Numbers::new(plan.partitions() as usize, Duration::from_millis(50));
     numbers.reports_lag = plan.reports_lag;
-    let work = Autoscaled { plan, numbers, rules: Mutex::default() };
+    let mut disk = ModelDisk::new(0);
+    if plan.reads_kafka {
+        let consumers = ModelConsumers::new(numbers.ledger().move_to_kafka(), seed);
+        disk.offer_kafka(consumers.prompt());
+    }
+    let work = Autoscaled { plan, numbers, disk, is_free: Arc::default(), rules: Mutex::default() };
     let real = Real::<Seeded>::new(&work).with_probe_ports(true).with_watchdogs(true);
     let run =
         || super::simulate_until(Ending::Within(Faults::none()), &setup, &real, &work, options);

@@ -9,19 +9,24 @@
 //! * Nothing rolls back, and nothing counts as a restart.
 //! * It catches up with a step within a minute and three steps, and does not shrink between spikes.
 //! * A useless step is undone within 20 s, and the app says what its limit is.
+//! * Epochs keep their interval while a service is slow or down, and an outage causes no step.
+//! * [Each sentence](super::sentences) is true.
 
 use std::collections::BTreeSet;
 
 use gear_core::app::Stage;
 use gear_core::host::figures::AppFigures;
-use gear_core::id::AppTerm;
+use gear_core::id::{AppTerm, Epoch};
 use gear_core::time::Time;
 
-use super::{FALL, Plan, RISE, Shape, Subject};
+use super::sentences::{Facts, is_true};
+use super::{OUTAGE, Plan, RISE, Shape, Subject};
 use crate::cluster::numbers::Ledger;
 
 /// The seconds for which tasks may share executors while others are idle.
 const CROWDED_MAX: f64 = 100.0;
+/// The seconds between two commits of a job with a service: twice the interval.
+const EPOCH_GAP_MAX: f64 = 4.0;
 
 #[derive(Default)]
 pub(super) struct Rules {
@@ -32,6 +37,10 @@ pub(super) struct Rules {
     said: Vec<(f64, String)>,
     /// The executors that the leader has for the app.
     granted: usize,
+    /// The slots of the cluster.
+    slots: u32,
+    /// The last committed epoch, and its second.
+    committed: (Epoch, f64),
     /// The last seconds in which the input had a backlog, and in which the tasks were spread.
     behind_until: f64,
     spread_at: f64,
@@ -61,16 +70,25 @@ impl Rules {
         let second = now.since(Time::ZERO).as_secs_f64();
         ledger.rate = plan.rate(second) / f64::from(plan.partitions());
         ledger.offer(now);
-        if second < FALL && ledger.backlog() > plan.rate(second) {
+        if second < plan.fall() && ledger.backlog() > plan.rate(second) {
             self.behind_until = second;
         }
-        if second >= FALL && !std::mem::replace(&mut self.has_fallen, true) {
+        if second >= plan.fall() && !std::mem::replace(&mut self.has_fallen, true) {
             ledger.restart(Some(0.0));
             if !plan.has_faults {
                 self.judge_steps(plan)?;
             }
         }
-        for (_, app) in process.masters_state(local).iter().flat_map(|state| state.running()) {
+        let state = process.masters_state(local);
+        if let Some(state) = state {
+            self.slots = state
+                .workers
+                .iter()
+                .map(|(_, it)| it.get().capacity.slots)
+                .sum::<u32>()
+                .saturating_sub(state.running().map(|(_, app)| app.spec().app_master.slots).sum());
+        }
+        for (_, app) in state.iter().flat_map(|state| state.running()) {
             self.granted = app.executors.len();
             if !plan.has_faults && app.restarts() > 0 {
                 return Err("a restart is counted, although no process was lost".into());
@@ -82,6 +100,14 @@ impl Rules {
         };
         let said = demand.and_then(|it| it.decision).map(|(_, it)| it.text);
         let said = said.filter(|text| self.said.last().is_none_or(|it| it.1 != *text));
+        if let Some(text) = said.as_ref().filter(|_| !plan.has_faults) {
+            let (tasks, backlog) = (app.processors[0].parallelism, ledger.backlog());
+            let facts =
+                Facts { second, tasks, granted: self.granted as u32, slots: self.slots, backlog };
+            if !is_true(text, plan, &facts) {
+                return Err(format!("\"{text}\" is false: {facts:?}; {}", self.describe()));
+            }
+        }
         self.said.extend(said.map(|text| (second, text)));
         let executors = self.watch_tasks(plan, second, &app)?;
         let min = plan.range.min;
@@ -105,6 +131,12 @@ impl Rules {
         self.term = app.term;
         if !plan.has_faults && app.recoveries + app.restarts > 0 {
             return Err("tasks rolled back or an executor counts as lost, without a fault".into());
+        }
+        if app.committed > self.committed.0 || app.committed == Epoch(0) {
+            self.committed = (app.committed, second);
+        }
+        if plan.asks() && !plan.has_faults && second > self.committed.1 + EPOCH_GAP_MAX {
+            return Err(format!("no epoch has committed since {:.0} s", self.committed.1));
         }
         let tasks = app.processors[0].parallelism;
         let used = app.placement.values().collect::<BTreeSet<_>>().len();
@@ -130,8 +162,17 @@ impl Rules {
         let (last, only_grows) =
             (steps.last().map_or(min, |it| it.1), steps.is_sorted_by_key(|it| it.1));
         let is_right = match plan.shape {
-            Shape::Step => steps.len() <= 3 && only_grows && self.behind_until <= RISE + 60.0,
+            Shape::Step | Shape::SlowService => {
+                steps.len() <= 3 && only_grows && self.behind_until <= RISE + 60.0
+            }
             Shape::Wave | Shape::Spikes => (1..=4).contains(&steps.len()) && only_grows,
+            Shape::OddPartitions => last == plan.partitions() && only_grows,
+            Shape::SlowStart => last > min && only_grows,
+            Shape::ServiceOutage => {
+                let stays =
+                    !steps.iter().any(|(at, _)| (OUTAGE.start + 5.0..OUTAGE.end).contains(at));
+                last > min && only_grows && stays && says("no responses")
+            }
             Shape::Bursts => steps.is_empty(),
             Shape::HotKey => last <= 3 && says("of `count` gets"),
             Shape::FewPartitions => last == plan.partitions() && says("`numbers` has only"),
