@@ -255,8 +255,8 @@ fn records_that_a_service_refuses_do_not_keep_it_from_the_others() {
     });
     let mut rig = plane.task("a", 1);
     give(&mut rig, &[13, 13, 13, 13, 13, 13, 2]);
-    // After five records, 20 requests have failed in a row. The five get new tries later.
-    for _ in 0..60 {
+    // After five records, 20 requests have failed in a row.
+    for _ in 0..40 {
         while !rig.asked.is_empty() {
             reply(&mut rig, 0);
         }
@@ -467,6 +467,24 @@ fn an_outage_quarantines_nothing_with_few_requests_at_once_but_a_bad_record_stil
     }
     assert_eq!(numbers(&mut rig), (14..60).map(|it| 2 * it).collect::<Vec<_>>());
     assert_eq!(refused(&mut rig, 1), 1);
+}
+
+#[test]
+fn the_last_answer_before_an_outage_does_not_blame_a_record_that_has_failed_sooner() {
+    let plane = Plane::of(true, |numbers: Stream<u64>| {
+        numbers.ask("a", double).at_once(2).sink("out", drain());
+    });
+    let mut rig = plane.task("a", 1);
+    give(&mut rig, &(20..60).collect::<Vec<_>>());
+    fail_first(1, &mut rig);
+    reply(&mut rig, 0);
+    for round in 0..100 {
+        wait(&mut rig, seconds(10));
+        while !rig.asked.is_empty() {
+            if round < 30 { fail(&mut rig) } else { reply(&mut rig, 0) }
+        }
+    }
+    assert_eq!((numbers(&mut rig).len(), refused(&mut rig, 1)), (40, 0));
 }
 
 #[test]

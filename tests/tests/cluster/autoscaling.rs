@@ -17,17 +17,13 @@ fn run(cluster: &Cluster, command: &str, more: &[&str]) -> String {
 fn submit(cluster: &Cluster, name: &str, options: &[&str], tasks: &str) {
     let out = cluster.path(name).display().to_string();
     let job = ["--name", name, HOSTILE, "--", "--case=versions", "--out", &out, tasks];
-    run(cluster, "submit", &[options, &job].concat());
+    // Each node has room for two such executors.
+    run(cluster, "submit", &[&["--slots=4", "--memory=256M"], options, &job].concat());
 }
 
 #[test]
 fn an_app_makes_room_without_a_roll_back_unless_it_is_held() {
-    let mut cluster = Cluster::new(NODE, 1);
-    for node in [(); 2].map(|()| cluster.add()) {
-        cluster.set_options(node, &["--slots=2"]);
-        cluster.start_node(node);
-        cluster.wait_for("it is ready", |cluster| cluster.is_ready(node));
-    }
+    let mut cluster = Cluster::start(NODE, 2, 1);
     submit(&cluster, "backfill", &["--executors=1..4"], "--parallelism=4");
     cluster.wait_for_epochs(BACKFILL, 1);
     let has = |count| move |cluster: &mut Cluster| cluster.app(BACKFILL).executors.len() == count;

@@ -292,7 +292,8 @@ impl<F: Faults> AppMaster<F> {
             fleet.resize(executors);
         }
         if !self.scaling.is_under_way() {
-            scaler.end_step(now, self.scaling.take_failure(), out);
+            // A step that a stop has ended is not tried again.
+            scaler.end_step(now, self.scaling.take_failure().filter(|_| !self.stop_asked), out);
         }
     }
 }

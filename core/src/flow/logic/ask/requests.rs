@@ -332,12 +332,16 @@ impl<T: Record> Requests<T> {
         {
             return self.finish(number, Ok(answer));
         }
+        // A record that has given way has had its tries. If the service works, one more decides.
+        let gave_way = self.held.get(&number).and_then(|held| held.gave_way);
+        let failures =
+            if gave_way.is_some_and(|it| it < self.answers) { self.ask.retries } else { 0 };
         let request = Question {
             operator: Arc::clone(&self.operator),
             content,
             timeout: self.ask.timeout,
-            failures: 0,
-            is_last: self.ask.retries == 0,
+            failures,
+            is_last: failures == self.ask.retries,
             service: Arc::clone(&self.ask.service),
         };
         if self.asked.is_empty() && self.failed_in_a_row == 0 {
@@ -345,7 +349,8 @@ impl<T: Record> Requests<T> {
         }
         self.flow.on_request(now, self.asked.len());
         let token = io.ask(request.clone());
-        let open = Open { number, request, asked_at: now, answers: 0, is_put_off: false };
+        let open =
+            Open { number, request, asked_at: now, answers: self.answers, is_put_off: false };
         self.asked.insert(token, open);
     }
 
@@ -401,12 +406,11 @@ impl<T: Record> Requests<T> {
             let (at, failures) = (now + pause(open.request.failures), open.request.failures + 1);
             return self.repeat(token, open, failures, at);
         }
-        if self.gives_way(&open) {
-            self.waiting.push_back(open.number);
-            return Answered::Done;
-        }
         if !self.waits_for_service(&open, now) {
-            self.finish(open.number, Err(reason));
+            match self.gives_way(open.number) {
+                true => self.waiting.push_back(open.number),
+                false => self.finish(open.number, Err(reason)),
+            }
             return Answered::Done;
         }
         if open.is_put_off && !self.waiting.is_empty() {
@@ -428,15 +432,15 @@ impl<T: Record> Requests<T> {
         Answered::Again { request, at }
     }
 
-    /// True if a record whose tries are used up lets others try first. With few requests at once,
-    /// too few have failed so far to tell an outage from a bad record.
-    fn gives_way(&mut self, open: &Open) -> bool {
-        let is_open = !self.patience.is_zero() && !self.is_silent() && self.answers == open.answers;
+    /// True if a record whose tries are used up lets others try first, because an outage may have
+    /// just begun: too few requests have failed so far, or the last answers overtook its failure.
+    fn gives_way(&mut self, number: u64) -> bool {
+        let may_be_down = !self.patience.is_zero() && self.failed_in_a_row > self.ask.retries;
         let is_untried = |number| self.held.get(number).is_some_and(|it| it.gave_way.is_none());
-        if !is_open || !self.waiting.iter().any(is_untried) {
+        if !may_be_down || !self.waiting.iter().any(is_untried) {
             return false;
         }
-        let held = self.held.get_mut(&open.number);
+        let held = self.held.get_mut(&number).filter(|held| held.put_off.is_none());
         held.is_some_and(|held| *held.gave_way.get_or_insert(self.answers) == self.answers)
     }
 
