@@ -15,10 +15,7 @@ const BARRIER_WAIT_MAX: Duration = CHANNEL_IN_FLIGHT_TARGET.saturating_mul(3);
 impl<F: Faults> Task<F> {
     /// The next input that has an item and is not blocked.
     pub(super) fn next_input(&mut self, now: Time) -> Option<usize> {
-        let is_saturated = self.saturated_until(now).is_some();
-        let waits = is_saturated && self.gate.has_barrier();
-        self.barrier_since = waits.then(|| self.barrier_since.unwrap_or(now));
-        let is_overdue = self.barrier_since.is_some_and(|since| now >= since + BARRIER_WAIT_MAX);
+        let (is_saturated, is_overdue) = self.judge_intake(now);
         let takes_input = self.has_memory_for_input();
         let skipped = F::choose(Rare::NextInput, 1, &[0; 7]);
         let may_pass = |input, channel: &Input| {
@@ -32,6 +29,22 @@ impl<F: Faults> Task<F> {
             is_due && !self.alignment.is_blocked(input)
         };
         takes_input.then(|| self.gate.next_channel(skipped, may_pass))?
+    }
+
+    /// True if the rest of the present batch has to wait for the service.
+    pub(super) fn batch_waits(&mut self, now: Time) -> bool {
+        self.judge_intake(now) == (true, false)
+    }
+
+    /// Whether the service has enough records, and whether a barrier has waited too long for that.
+    fn judge_intake(&mut self, now: Time) -> (bool, bool) {
+        let is_saturated = self.saturated_until(now).is_some();
+        // An answer ends the saturation for a moment, and the barrier has waited all the same.
+        self.barrier_since.take_if(|_| !self.gate.has_barrier());
+        if is_saturated && self.gate.has_barrier() {
+            self.barrier_since.get_or_insert(now);
+        }
+        (is_saturated, self.barrier_since.is_some_and(|since| now >= since + BARRIER_WAIT_MAX))
     }
 
     fn saturated_until(&self, now: Time) -> Option<Time> {

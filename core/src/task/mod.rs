@@ -488,6 +488,9 @@ impl<F: Faults> Task<F> {
             self.try_align(world)?;
             return Ok(Turn::Busy);
         }
+        if self.work.is_some() && self.batch_waits(world.now) {
+            return self.nothing_waits(world, fx);
+        }
         // Most watermarks of many senders change nothing, and need no step of their own.
         while self.work.is_none() {
             let Some(input) = self.next_input(world.now) else {

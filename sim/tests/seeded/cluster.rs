@@ -82,14 +82,14 @@ fn in_autoscaling(bug: Bug, known: u64, rule: &str) {
 
 bugs! {
     Fault, in_autoscaling;
-    autoscale_unjudged: AutoscaleUnjudged, 13, "autoscaling: SlowSink";
-    shrink_at_once: ShrinkAtOnce, 12, "autoscaling: Spikes";
+    autoscale_unjudged: AutoscaleUnjudged, 29, "autoscaling: SlowSink";
+    shrink_at_once: ShrinkAtOnce, 36, "autoscaling: Spikes";
     silence_is_idleness: SilenceIsIdleness, 16, "autoscaling:";
-    release_before_step: ReleaseBeforeStep, 13, "without a fault";
-    seats_from_spec: SeatsFromSpec, 31, "tasks run on";
+    release_before_step: ReleaseBeforeStep, 5, "without a fault";
+    seats_from_spec: SeatsFromSpec, 1, "tasks run on";
     counts_later_partitions: CountsLaterPartitions, 34, "autoscaling:";
-    ask_without_flow_control: AskWithoutFlowControl, 14, "autoscaling:";
-    step_counts_as_restart: StepCountsAsRestart, 0, "a restart is counted";
+    ask_without_flow_control: AskWithoutFlowControl, 14, "work for its service";
+    step_counts_as_restart: StepCountsAsRestart, 3, "a restart is counted";
 }
 
 fn in_memory(bug: Bug, known: u64, rule: &str) {

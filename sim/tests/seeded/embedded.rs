@@ -68,7 +68,7 @@ bugs! {
     leave_rest_of_rotated: LeaveRestOfRotated, 4, "quarantine:";
     begin_at_end: BeginAtEnd, 0, OUTPUT;
     take_renamed_for_new: TakeRenamedForNew, 43, "quarantine:";
-    compare_file_systems: CompareFileSystems, 11, OUTPUT;
+    compare_file_systems: CompareFileSystems, 0, OUTPUT;
     overlook_copies: OverlookCopies, 20, OUTPUT;
     take_highest_for_youngest: TakeHighestForYoungest, 20, "the job failed:";
     overlook_numbered: OverlookNumbered, 10_084, OUTPUT;

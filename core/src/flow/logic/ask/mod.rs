@@ -214,6 +214,10 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         self.requests.saturated_until()
     }
 
+    fn read_through_operators(&mut self) {
+        self.requests.end_flow_control();
+    }
+
     fn requests_busy(&self, now: Time) -> Option<Duration> {
         Some(self.requests.busy_until(now))
     }
@@ -260,15 +264,19 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         Ok(is_complete)
     }
 
-    /// Takes the whole batch. The requests follow when the task looks for more to do.
-    fn work(&mut self, work: &mut Work, _: &mut Cx<'_>) -> Result<(), String> {
+    /// Takes records until the service has enough, and at least one. So the sender hears of a batch
+    /// as late as from a slow function. The requests follow when the task looks for more to do.
+    fn work(&mut self, work: &mut Work, cx: &mut Cx<'_>) -> Result<(), String> {
         let mut reader = work.batch.reader(work.cursor);
         while let Some((at, view)) =
             reader.next::<T>().map_err(|malformed| malformed.to_string())?
         {
             self.requests.take(at, work.channel, encoded::<T>(&view));
+            if self.requests.saturated_until().is_some_and(|until| until > cx.now) {
+                break;
+            }
         }
-        work.cursor = work.batch.len();
+        work.cursor = work.batch.len() - reader.remaining();
         Ok(())
     }
 

@@ -27,6 +27,8 @@ use crate::cluster::numbers::Ledger;
 const CROWDED_MAX: f64 = 100.0;
 /// The seconds between two commits of a job with a service: twice the interval.
 const EPOCH_GAP_MAX: f64 = 4.0;
+/// The most seconds of work that a task may hold for a service that answers.
+const HELD_SECONDS_MAX: f64 = 5.0;
 
 #[derive(Default)]
 pub(super) struct Rules {
@@ -134,6 +136,13 @@ impl Rules {
         }
         if app.committed > self.committed.0 || app.committed == Epoch(0) {
             self.committed = (app.committed, second);
+        }
+        let tasks = app.executors.values().flat_map(|it| it.tasks.values());
+        let held = tasks.filter_map(|it| it.sum_of("waiting_records")).max().unwrap_or(0);
+        let seconds = held as f64 * plan.cost().as_secs_f64();
+        let is_paced = plan.shape == Shape::SlowService && !plan.has_relay;
+        if is_paced && !plan.has_faults && seconds > HELD_SECONDS_MAX {
+            return Err(format!("a task holds {seconds:.1} s of work for its service"));
         }
         if plan.asks() && !plan.has_faults && second > self.committed.1 + EPOCH_GAP_MAX {
             return Err(format!("no epoch has committed since {:.0} s", self.committed.1));
