@@ -36,7 +36,7 @@ pub struct State {
     /// The workers that have reported. Those that are silent for long and have no work are removed.
     pub workers: Removable<NodeId, Register<WorkerRecord>>,
     /// Workers that are drained: they get no work, also after a restart. It also has the
-    /// [`App::hold_key`] of each app that is held at its size.
+    /// `hold_key` of each app that is held at its size.
     pub drains: Removable<NodeId, ()>,
     /// Requests that were carried out and that a later request can undo, in their order. If such a
     /// request is repeated, or a copy of it arrives late, it changes nothing. Updates of apps that
