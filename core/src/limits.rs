@@ -50,6 +50,10 @@ pub const CHANNEL_CREDIT_PARTS: u64 = 4;
 /// A sender keeps as many records in flight as its reader processes within this time. So a barrier
 /// waits about as long behind them.
 pub const CHANNEL_IN_FLIGHT_TARGET: Duration = Duration::from_millis(100);
+/// After this time in a queue, a barrier no longer waits for a service: the task takes the records
+/// in front of it. They are late by then, so their sender narrows its window. If they were taken at
+/// once, it would widen the window with each epoch.
+pub(crate) const BARRIER_WAIT_MAX: Duration = CHANNEL_IN_FLIGHT_TARGET.saturating_mul(3);
 /// The target of a task with many senders is at most this many times as long. It grows by one for
 /// each [`CHANNELS_PER_STEP`] of them, because their batches would otherwise get too small.
 pub(crate) const CHANNEL_TARGETS_MAX: u32 = 4;

@@ -209,13 +209,6 @@ pub struct Cycle(pub Vec<ProcessorId>);
 const DIGEST_VERSION: u8 = 1;
 
 impl Graph {
-    /// True if each input of a processor is forwarded to it by a source.
-    pub(crate) fn follows_sources(&self, processor: ProcessorId) -> bool {
-        let is_source = |id| self.processor(id).is_some_and(|it| it.kind == Kind::Source);
-        let mut inputs = self.edges.iter().filter(|edge| edge.to == processor);
-        inputs.all(|edge| edge.partitioner == Partitioner::Forward && is_source(edge.from))
-    }
-
     /// The processor with this id.
     #[must_use]
     pub fn processor(&self, id: ProcessorId) -> Option<&Processor> {

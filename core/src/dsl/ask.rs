@@ -216,6 +216,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         });
         let op = ModelOp::Step(step);
         let draft = builder.borrow_mut().operator::<T>(name, op, upstream, &before);
+        builder.borrow_mut().asking.push(draft.uid.clone());
         let flow = Asked { name: Arc::from(name), ask, types: PhantomData };
         Stream { builder, flow, draft }
     }

@@ -48,6 +48,8 @@ pub(crate) struct Builder {
     pub(crate) tables: BTreeMap<ProcessorId, DraftTable>,
     /// The sources whose records have an order.
     pub(super) sequential: BTreeMap<ProcessorId, Sequential>,
+    /// The uids of the processors that ask a service.
+    pub(super) asking: Vec<String>,
     half_timed: Vec<HalfTimed>,
     /// The indexes in the model of streams whose event time does not move before they end.
     standing: BTreeSet<usize>,
@@ -557,7 +559,12 @@ impl Builder {
 
     /// The graph, and what creates its tasks. Leaves out processors that were begun but have no
     /// reader.
-    pub(crate) fn graph(self, name: &str, key_groups: u32) -> (Graph, Vec<Factory>) {
+    pub(crate) fn graph(mut self, name: &str, key_groups: u32) -> (Graph, Vec<Factory>) {
+        let senders = if self.asking.is_empty() { 0 } else { self.slots.len() as u32 };
+        for id in (0..senders).map(ProcessorId) {
+            let asking = self.asking.clone();
+            self.prepare_tasks(id, move |logic, _| logic.outputs().asking.clone_from(&asking));
+        }
         let mut numbers = Vec::new();
         let mut processors = Vec::new();
         let mut factories = Vec::new();

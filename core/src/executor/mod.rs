@@ -508,9 +508,6 @@ impl<F: Faults> Executor<F> {
             );
             world.guard.swap_metrics(&mut metrics);
             parts.logic.outputs().pause = world.guard.pause().cloned();
-            if !self.program.graph.follows_sources(task.task.processor) {
-                parts.logic.read_through_operators();
-            }
             let state = prepared.as_mut();
             let state =
                 state.and_then(|it| it.take_operators(&self.program, &task, deployment.key_groups));

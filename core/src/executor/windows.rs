@@ -16,13 +16,14 @@
 //! they wait. Here it gets its floor and its target.
 
 use alloc::collections::BTreeMap;
+use alloc::string::String;
 use alloc::vec;
 
 use super::wiring::task_count;
 use super::{Deployed, Executor, Route};
 use crate::dag::Graph;
 use crate::fault::{Faults, Rare};
-use crate::flow::outputs::DelayBounds;
+use crate::flow::outputs::{DelayBounds, ReaderKind};
 use crate::id::{ChannelId, ExecutorId, TaskId};
 use crate::limits::{
     CHANNEL_IN_FLIGHT_TARGET, CHANNEL_RECORDS_MIN, CHANNEL_TARGETS_MAX, CHANNEL_WINDOW_BYTES,
@@ -56,13 +57,14 @@ impl<F: Faults> Executor<F> {
     /// Gives the channels of new tasks their windows by delay.
     pub(super) fn bound_delays(&mut self, is_alone: bool) {
         for Deployed { task, routes, .. } in &mut self.tasks {
+            let asking = task.asking_processors();
             task.bound_delays(|slot, channel| {
                 let is_remote = match routes[slot] {
                     Route::Remote(to) if self.without_receipts.contains(&to) => return None,
                     Route::Remote(_) => !is_alone,
                     Route::Local { .. } => false,
                 };
-                let bounds = delay_bounds(&self.program.graph, channel, is_remote);
+                let bounds = delay_bounds(&self.program.graph, channel, is_remote, &asking);
                 // In one process, each of these many tasks has a thread. Their delays are mostly
                 // waits for a core, which small batches make longer. Their credit is small anyway.
                 (!is_alone || bounds.target == CHANNEL_IN_FLIGHT_TARGET).then_some(bounds)
@@ -108,7 +110,12 @@ impl<F: Faults> Executor<F> {
     }
 }
 
-fn delay_bounds(graph: &Graph, channel: ChannelId, is_remote: bool) -> DelayBounds {
+fn delay_bounds(
+    graph: &Graph,
+    channel: ChannelId,
+    is_remote: bool,
+    asking: &[String],
+) -> DelayBounds {
     let edge = &graph.edges[channel.edge as usize];
     let readers = edge.partitioner.receivers(channel.from, task_count(graph, edge.to)).len();
     let senders = task_count(graph, edge.from).max(1);
@@ -116,11 +123,21 @@ fn delay_bounds(graph: &Graph, channel: ChannelId, is_remote: bool) -> DelayBoun
         0 | 1 => (0, 1),
         _ => (READER_RECORDS_MIN, senders.div_ceil(CHANNELS_PER_STEP as u32)),
     };
+    let asks = |id| graph.processor(id).is_some_and(|it| asking.contains(&it.uid));
+    let reader = match asking {
+        [] => ReaderKind::Plain,
+        _ if asks(edge.to) => ReaderKind::Asking,
+        _ if graph.edges.iter().any(|it| it.from == edge.to && asks(it.to)) => {
+            ReaderKind::BeforeAsking
+        }
+        _ => ReaderKind::Plain,
+    };
     DelayBounds {
         floor: shared.div_ceil(u64::from(senders)).max(CHANNEL_RECORDS_MIN),
         target: CHANNEL_IN_FLIGHT_TARGET * targets.min(CHANNEL_TARGETS_MAX),
         readers,
         is_remote,
+        reader,
     }
 }
 

@@ -1,5 +1,6 @@
 //! What the executor takes from a task and gives to it: items to send, and credit.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Phase, Task};
@@ -74,6 +75,11 @@ impl<F: Faults> Task<F> {
         if matches!(self.phase, Phase::Restoring(_) | Phase::Ready) {
             self.logic.outputs().bound_delays(bounds);
         }
+    }
+
+    /// The uids of the job's processors that ask a service.
+    pub(crate) fn asking_processors(&mut self) -> Vec<String> {
+        self.logic.outputs().asking.clone()
     }
 
     /// From now on, only credit limits the output channels whose slots are `such`.

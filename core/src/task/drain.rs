@@ -24,6 +24,7 @@ pub(super) enum Drained {
 impl<F: Faults> Task<F> {
     /// Finishes what an earlier step left.
     pub(super) fn drain_output(&mut self, world: &mut World<'_>) -> Result<Drained, TaskError> {
+        self.judge_intake(world.now);
         if !self.logic.outputs().has_room() {
             return Ok(Drained::Waits);
         }

@@ -121,6 +121,8 @@ pub(crate) struct Queued {
     /// Bytes of memory that the batches hold.
     pub(crate) bytes: usize,
     pub(crate) records: usize,
+    /// Bytes of these records, which is what they take of the credit.
+    pub(super) record_bytes: usize,
     barriers: usize,
 }
 
@@ -137,6 +139,7 @@ impl Queued {
         self.barriers += usize::from(matches!(item, Item::Barrier(_)));
         self.bytes += allocated(item);
         self.records += records(item);
+        self.record_bytes += record_bytes(item);
     }
 
     pub(crate) fn remove(&mut self, item: &Item) {
@@ -144,12 +147,20 @@ impl Queued {
         self.barriers -= usize::from(matches!(item, Item::Barrier(_)));
         self.bytes -= allocated(item);
         self.records -= records(item);
+        self.record_bytes -= record_bytes(item);
     }
 }
 
 const fn records(item: &Item) -> usize {
     match item {
         Item::Batch(batch) => batch.count() as usize,
+        _ => 0,
+    }
+}
+
+fn record_bytes(item: &Item) -> usize {
+    match item {
+        Item::Batch(batch) => batch.len(),
         _ => 0,
     }
 }

@@ -1,21 +1,22 @@
-//! Which input a task takes next, and when it takes none because its operator waits for a service.
+//! Which input a task takes next, and when it takes none because it waits for a service.
+//!
+//! That is so if its own operator asks the service, or the next one. Both give way to a barrier that
+//! has waited too long: the operator holds more records, and its sender overdraws its windows.
 
 use super::Task;
 use super::input::Input;
 use crate::fault::{Fault, Faults, Rare};
-use crate::limits::{ASKED_BYTES_BEFORE_BARRIER_MAX, ASKED_BYTES_MAX, CHANNEL_IN_FLIGHT_TARGET};
+use crate::limits::{
+    ASKED_BYTES_BEFORE_BARRIER_MAX, ASKED_BYTES_MAX, BARRIER_WAIT_MAX, CHANNEL_WINDOW_BYTES,
+};
 use crate::message::Item;
-use crate::time::{Duration, Time};
-
-/// After this time in a queue, a barrier no longer waits for a service: the task takes the records
-/// in front of it. They are late by then, so their sender narrows its window. If they were taken at
-/// once, it would widen the window with each epoch.
-const BARRIER_WAIT_MAX: Duration = CHANNEL_IN_FLIGHT_TARGET.saturating_mul(3);
+use crate::time::Time;
 
 impl<F: Faults> Task<F> {
     /// The next input that has an item and is not blocked.
     pub(super) fn next_input(&mut self, now: Time) -> Option<usize> {
         let (is_saturated, is_overdue) = self.judge_intake(now);
+        let is_flooded = self.is_flooded();
         let takes_input = self.has_memory_for_input();
         let skipped = F::choose(Rare::NextInput, 1, &[0; 7]);
         let may_pass = |input, channel: &Input| {
@@ -23,7 +24,9 @@ impl<F: Faults> Task<F> {
                 // The barrier would have to complete the flush of the last one at once, and the
                 // thread would wait.
                 Some(Item::Barrier(_)) => !self.large.holds_barriers(),
-                Some(Item::Batch(_)) => !is_saturated || is_overdue && channel.has_barrier(),
+                Some(Item::Batch(_)) => {
+                    !is_saturated || is_overdue && (is_flooded || channel.has_barrier())
+                }
                 _ => true,
             };
             is_due && !self.alignment.is_blocked(input)
@@ -37,14 +40,24 @@ impl<F: Faults> Task<F> {
     }
 
     /// Whether the service has enough records, and whether a barrier has waited too long for that.
-    fn judge_intake(&mut self, now: Time) -> (bool, bool) {
-        let is_saturated = self.saturated_until(now).is_some();
+    pub(super) fn judge_intake(&mut self, now: Time) -> (bool, bool) {
+        let is_saturated =
+            self.saturated_until(now).is_some() || self.logic.outputs().waits_for_service();
+        let barrier_waits = self.gate.has_barrier() || self.is_flooded();
         // An answer ends the saturation for a moment, and the barrier has waited all the same.
-        self.barrier_since.take_if(|_| !self.gate.has_barrier());
-        if is_saturated && self.gate.has_barrier() {
+        self.barrier_since.take_if(|_| !barrier_waits);
+        if is_saturated && barrier_waits {
             self.barrier_since.get_or_insert(now);
         }
-        (is_saturated, self.barrier_since.is_some_and(|since| now >= since + BARRIER_WAIT_MAX))
+        let is_overdue = self.barrier_since.is_some_and(|since| now >= since + BARRIER_WAIT_MAX);
+        self.logic.outputs().overdraw(is_overdue);
+        (is_saturated, is_overdue)
+    }
+
+    /// True if so much waits for its operator's service that a barrier may be stuck at a sender
+    /// without credit, for example behind the results of a window.
+    fn is_flooded(&self) -> bool {
+        self.gate.queued.record_bytes >= CHANNEL_WINDOW_BYTES / 2 && self.logic.held_bytes() > 0
     }
 
     fn saturated_until(&self, now: Time) -> Option<Time> {
@@ -53,9 +66,8 @@ impl<F: Faults> Task<F> {
 
     /// When a saturated task takes records although its service has not answered.
     pub(super) fn intake_deadline(&self, now: Time) -> Option<Time> {
-        let until = self.saturated_until(now)?;
         let overdue = self.barrier_since.map(|since| since + BARRIER_WAIT_MAX);
-        Some(overdue.filter(|at| *at > now).map_or(until, |at| at.min(until)))
+        overdue.filter(|at| *at > now).into_iter().chain(self.saturated_until(now)).min()
     }
 
     /// False if its operator holds too much for a service that does not answer. Records in front of

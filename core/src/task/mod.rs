@@ -360,6 +360,9 @@ impl<F: Faults> Task<F> {
                 self.starved.set_running(false, world.now);
                 self.store_quarantined()?;
                 busy |= self.begin_epoch_without_room(world)?;
+                busy |= self.logic.outputs().feed_idle_readers();
+                // The windows may have filled in this step, and the barrier waits from now on.
+                self.judge_intake(world.now);
                 return Ok(if busy { Turn::Busy } else { Turn::Waits(None) });
             }
         }

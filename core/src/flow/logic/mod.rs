@@ -190,11 +190,6 @@ pub trait Logic: Send {
         None
     }
 
-    /// Other operators stand between it and the sources, so it is never saturated. Whenever it had
-    /// room they would look infinitely fast, and their senders would stop at one full channel while
-    /// the other tasks leave the service idle.
-    fn read_through_operators(&mut self) {}
-
     /// For how long all of its requests have been in use, if it asks a service. With half of them,
     /// half of the time counts.
     fn requests_busy(&self, _now: Time) -> Option<Duration> {

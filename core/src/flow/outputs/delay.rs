@@ -24,7 +24,9 @@
 
 use alloc::collections::VecDeque;
 
-use crate::limits::{CHANNEL_ROUND_TRIP_MAX, CHANNEL_USE_PERIOD, FEW_READERS_MAX};
+use crate::limits::{
+    BARRIER_WAIT_MAX, CHANNEL_ROUND_TRIP_MAX, CHANNEL_USE_PERIOD, FEW_READERS_MAX,
+};
 use crate::time::{Duration, Time};
 
 /// A window holds at least this many batches, if it has as many records.
@@ -47,6 +49,18 @@ pub(crate) struct DelayBounds {
     pub(crate) readers: usize,
     /// True if the reader is in another process, so that the round trip is added to the target.
     pub(crate) is_remote: bool,
+    pub(crate) reader: ReaderKind,
+}
+
+/// How a channel's reader treats records behind which a barrier has waited for too long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReaderKind {
+    /// It takes them at its usual rate.
+    Plain,
+    /// It asks a service, and takes them at once. So its senders may overdraw their windows.
+    Asking,
+    /// It does the same, because it sends to such an operator.
+    BeforeAsking,
 }
 
 /// A batch that its reader has not processed.
@@ -129,6 +143,15 @@ impl DelayWindow {
         2 * self.in_flight >= self.records
     }
 
+    pub(super) const fn is_empty(&self) -> bool {
+        self.in_flight == 0
+    }
+
+    /// True if a batch has ever been late.
+    pub(super) fn was_congested(&self) -> bool {
+        self.congested_until > Time::ZERO
+    }
+
     /// Halves the window for each period in which nothing was in flight. The reader may have turned
     /// slow meanwhile: that is often why the sender had to wait for another channel.
     pub(super) fn expire(&mut self, now: Time) {
@@ -163,7 +186,12 @@ impl DelayWindow {
             self.in_flight -= done.records;
             self.idle_since = now;
             self.learn(now, done);
-            self.follow_flight(now, done.records);
+            // A reader that hurries for a barrier is not as fast as its reports suggest.
+            if self.bounds.reader != ReaderKind::Plain && now.since(done.at) >= BARRIER_WAIT_MAX {
+                self.flight = None;
+            } else {
+                self.follow_flight(now, done.records);
+            }
         }
     }
 
@@ -222,8 +250,13 @@ mod tests {
     use super::*;
 
     const TARGET: Duration = Duration::from_millis(100);
-    const LOCAL: DelayBounds =
-        DelayBounds { floor: 2, target: TARGET, readers: 1, is_remote: false };
+    const LOCAL: DelayBounds = DelayBounds {
+        floor: 2,
+        target: TARGET,
+        readers: 1,
+        is_remote: false,
+        reader: ReaderKind::Plain,
+    };
     /// What the credit allows.
     const RECORDS_MAX: u64 = 16_000;
 

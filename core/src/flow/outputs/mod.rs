@@ -17,8 +17,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use self::counts::Counts;
-pub(crate) use self::delay::DelayBounds;
 use self::delay::DelayWindow;
+pub(crate) use self::delay::{DelayBounds, ReaderKind};
 use self::layouts::Layouts;
 use crate::api::record::{Meta, Record};
 use crate::batch::{Batch, Mark};
@@ -50,8 +50,15 @@ pub struct Outputs {
     channels: Vec<Channel>,
     /// Channels without credit; while there is one, the task waits.
     exhausted: usize,
-    /// The same for channels whose window by delay is full.
+    /// The same for edges whose windows by delay are full, unless the task overdraws them.
     delayed: usize,
+    /// The full edges that allow an overdraft, and whether the task makes use of it.
+    delayed_by_services: usize,
+    is_overdrawing: bool,
+    /// True if a reader has ever been late with a batch.
+    was_congested: bool,
+    /// The uids of the job's processors that ask a service.
+    pub(crate) asking: Vec<String>,
     ready: VecDeque<(usize, Item)>,
     pool: Vec<Vec<u8>>,
     /// Counts the input records, so that a lane knows which of its records the present one emitted.
@@ -157,6 +164,10 @@ struct Edge {
     broadcast: bool,
     channels: Vec<usize>,
     next: usize,
+    /// Its channels whose window by delay is full, and those whose window is in use.
+    delayed: usize,
+    in_use: usize,
+    allows_overdraft: bool,
 }
 
 #[derive(Debug)]
@@ -164,11 +175,14 @@ struct Channel {
     id: ChannelId,
     /// The port and the lane whose batches it gets.
     lane: (usize, usize),
+    /// Its edge among those of the port.
+    edge: usize,
     credit: i64,
     /// None if only credit limits what is in flight.
     window: Option<DelayWindow>,
-    /// True if it counts in [`Outputs::delayed`].
+    /// True if it counts in [`Edge::delayed`], and in [`Edge::in_use`].
     is_delayed: bool,
+    is_in_use: bool,
     records: u64,
 }
 
@@ -194,12 +208,17 @@ impl Outputs {
             let port = outputs.ports.len();
             let edges = edges
                 .into_iter()
-                .map(|edge| Edge {
+                .enumerate()
+                .map(|(number, edge)| Edge {
                     by_lane,
                     broadcast: edge.partitioner == Partitioner::Broadcast,
                     next: 0,
+                    delayed: 0,
+                    in_use: 0,
+                    allows_overdraft: false,
                     channels: (edge.channels.into_iter().enumerate())
-                        .map(|(lane, id)| outputs.open(id, port, if by_lane { lane } else { 0 }))
+                        .map(|(lane, id)| (id, if by_lane { lane } else { 0 }))
+                        .map(|(id, lane)| outputs.open(id, (port, lane), number))
                         .collect(),
                 })
                 .collect();
@@ -209,13 +228,15 @@ impl Outputs {
         outputs
     }
 
-    fn open(&mut self, id: ChannelId, port: usize, lane: usize) -> usize {
+    fn open(&mut self, id: ChannelId, lane: (usize, usize), edge: usize) -> usize {
         self.channels.push(Channel {
             id,
-            lane: (port, lane),
+            lane,
+            edge,
             credit: CHANNEL_WINDOW_BYTES as i64,
             window: None,
             is_delayed: false,
+            is_in_use: false,
             records: 0,
         });
         self.channels.len() - 1
@@ -560,11 +581,23 @@ impl Outputs {
 const READY_MAX: usize = 4_096;
 
 impl Edge {
-    /// The channel of the lane's next batch. Channels without a lane of their own take turns.
+    /// The place among its channels of the one that gets the lane's next batch. Channels without a
+    /// lane of their own take turns. While one of them is full, only idle readers get a batch.
+    fn turn(&self, lane: usize, channels: &[Channel]) -> usize {
+        if self.by_lane {
+            return lane;
+        }
+        let mut places = (self.next..self.channels.len()).chain(0..self.next);
+        let has_turn = |it: &usize| self.delayed == 0 || !channels[self.channels[*it]].is_in_use;
+        places.find(has_turn).unwrap_or(self.next)
+    }
+
+    /// The slot of that channel. The turn passes on.
     fn target(&mut self, lane: usize, channels: &[Channel]) -> usize {
         if self.by_lane {
             return self.channels[lane];
         }
+        self.next = self.turn(lane, channels);
         let (slot, after) = (self.channels[self.next], (self.next + 1) % self.channels.len());
         // Batches differ in size, so equal turns could leave a reader without work. Its channel
         // keeps the turn while only the window of the next one is half full.
@@ -574,5 +607,11 @@ impl Edge {
             self.next = after;
         }
         slot
+    }
+
+    /// True if its next batch has to wait for a window by delay.
+    const fn is_delayed(&self) -> bool {
+        let has_no_choice = self.by_lane || self.broadcast || self.in_use == self.channels.len();
+        self.delayed > 0 && has_no_choice
     }
 }

@@ -18,6 +18,7 @@ impl Outputs {
     pub(crate) fn rewire(&mut self, fresh: Self) {
         let Self { ports, channels, .. } = fresh;
         (self.ports, self.channels, self.exhausted, self.delayed) = (ports, channels, 0, 0);
+        self.delayed_by_services = 0;
         self.repeats = true;
     }
 

@@ -1,7 +1,7 @@
 //! The two windows of each channel, and the batches that fit into them. One limits bytes, because
 //! channels share the memory. The other limits records, by their [delay](super::delay).
 
-use super::{DelayBounds, DelayWindow, Outputs, room_after};
+use super::{Channel, DelayBounds, DelayWindow, Outputs, ReaderKind, room_after};
 use crate::id::ChannelId;
 use crate::limits::BATCH_BYTES_MIN;
 use crate::time::Time;
@@ -35,7 +35,10 @@ impl Outputs {
         bounds: impl Fn(usize, ChannelId) -> Option<DelayBounds>,
     ) {
         for (slot, channel) in self.channels.iter_mut().enumerate() {
-            channel.window = bounds(slot, channel.id).map(DelayWindow::new);
+            let bounds = bounds(slot, channel.id);
+            let edge = &mut self.ports[channel.lane.0].edges[channel.edge];
+            edge.allows_overdraft |= bounds.is_some_and(|it| it.reader == ReaderKind::Asking);
+            channel.window = bounds.map(DelayWindow::new);
         }
     }
 
@@ -52,6 +55,7 @@ impl Outputs {
         let channel = &mut self.channels[slot];
         let Some(window) = &mut channel.window else { return };
         window.processed(now, bytes);
+        self.was_congested |= window.was_congested();
         // The open batch must not fill up to a window that is gone.
         let lane = &mut self.ports[channel.lane.0].lanes[channel.lane.1];
         lane.open_records = lane.open_records.min(window.batch_records() - 1);
@@ -62,30 +66,72 @@ impl Outputs {
     pub(super) fn judge_delay(&mut self, slot: usize, now: Time) {
         let channel = &mut self.channels[slot];
         let is_full = channel.window.as_ref().is_some_and(|window| window.is_full(now));
-        self.delayed = self.delayed + usize::from(is_full) - usize::from(channel.is_delayed);
-        channel.is_delayed = is_full;
-        if is_full {
-            self.slice_end = 0;
+        let edge = &mut self.ports[channel.lane.0].edges[channel.edge];
+        let was = usize::from(edge.is_delayed());
+        edge.delayed = edge.delayed + usize::from(is_full) - usize::from(channel.is_delayed);
+        let is_in_use = channel.window.as_ref().is_some_and(|window| !window.is_empty());
+        edge.in_use = edge.in_use + usize::from(is_in_use) - usize::from(channel.is_in_use);
+        (channel.is_delayed, channel.is_in_use) = (is_full, is_in_use);
+        let is = usize::from(edge.is_delayed());
+        if edge.allows_overdraft {
+            self.delayed_by_services = self.delayed_by_services + is - was;
+        }
+        if !(edge.allows_overdraft && self.is_overdrawing) {
+            self.delayed = self.delayed + is - was;
+            if is > 0 {
+                self.slice_end = 0;
+            }
         }
     }
 
-    /// True if the window by delay of any channel is full.
+    /// True if the task has to wait for a window by delay.
     pub(crate) const fn is_delayed(&self) -> bool {
         self.delayed > 0
     }
 
+    /// True if the windows to an operator that asks a service are full, even if they are overdrawn.
+    pub(crate) const fn waits_for_service(&self) -> bool {
+        self.delayed_by_services > 0
+    }
+
+    /// Says whether only credit limits what is sent to operators that ask a service.
+    pub(crate) const fn overdraw(&mut self, overdraws: bool) {
+        match (core::mem::replace(&mut self.is_overdrawing, overdraws), overdraws) {
+            (false, true) => self.delayed -= self.delayed_by_services,
+            (true, false) => self.delayed += self.delayed_by_services,
+            _ => {}
+        }
+    }
+
+    /// While the task waits for one slow reader, sends their open batches to the readers that have
+    /// nothing to do, as in Nagle's algorithm. True if it has sent any.
+    pub(crate) fn feed_idle_readers(&mut self) -> bool {
+        if !self.was_congested || !self.is_delayed() {
+            return false;
+        }
+        let before = self.sent;
+        for slot in 0..self.channels.len() {
+            let Channel { lane: (port, lane), edge, window, .. } = &self.channels[slot];
+            let is_own = self.ports[*port].edges[*edge].by_lane;
+            if is_own && window.as_ref().is_some_and(DelayWindow::is_empty) {
+                self.seal(*port, *lane);
+            }
+        }
+        self.sent > before
+    }
+
     /// The most records of a lane's next batch, which has to suit all channels that get it.
     pub(super) fn batch_records(&mut self, port: usize, lane: usize) -> u32 {
-        let slots = self.ports[port].edges.iter().flat_map(|edge| {
-            let next = if edge.by_lane { lane } else { edge.next };
-            if edge.broadcast { &edge.channels[..] } else { &edge.channels[next..=next] }
-        });
-        let records = slots.filter_map(|slot| {
-            let window = self.channels[*slot].window.as_mut()?;
-            window.expire(self.now);
-            Some(window.batch_records())
-        });
-        records.min().unwrap_or(u32::MAX)
+        let mut least = u32::MAX;
+        for edge in &self.ports[port].edges {
+            let next = edge.turn(lane, &self.channels);
+            for slot in if edge.broadcast { &edge.channels } else { &edge.channels[next..=next] } {
+                let Some(window) = &mut self.channels[*slot].window else { continue };
+                window.expire(self.now);
+                least = least.min(window.batch_records());
+            }
+        }
+        least
     }
 }
 
@@ -123,14 +169,80 @@ mod tests {
         let channels = vec![ChannelId { edge: 0, from: 0, to: 0 }];
         let edge = OutputEdge { partitioner: Partitioner::Forward, channels };
         let mut outputs = Outputs::new(vec![(false, vec![edge])]);
-        let bounds =
-            DelayBounds { floor: 2, target: CHANNEL_IN_FLIGHT_TARGET, readers: 1, is_remote: true };
+        let bounds = DelayBounds {
+            floor: 2,
+            target: CHANNEL_IN_FLIGHT_TARGET,
+            readers: 1,
+            is_remote: true,
+            reader: ReaderKind::Plain,
+        };
         outputs.bound_delays(|_, _| Some(bounds));
         assert_eq!(sent_at_once(&mut outputs).len(), 2, "a record in each");
         assert_eq!(outputs.least_credit(), Some(0));
         outputs.forget_delays(|_| true);
         let sent = sent_at_once(&mut outputs);
         assert!(sent.len() > 10 && sent[1..].iter().all(|len| *len >= BATCH_BYTES), "{sent:?}");
+    }
+
+    /// Outputs to two readers, with windows of 8 records.
+    fn to_two_readers(partitioner: Partitioner, reader: ReaderKind) -> Outputs {
+        let channels = (0..2).map(|to| ChannelId { edge: 0, from: 0, to }).collect();
+        let mut outputs = Outputs::new(vec![(false, vec![OutputEdge { partitioner, channels }])]);
+        let (target, is_remote) = (CHANNEL_IN_FLIGHT_TARGET, false);
+        let bounds = DelayBounds { floor: 8, target, readers: 2, is_remote, reader };
+        outputs.bound_delays(|_, _| Some(bounds));
+        outputs
+    }
+
+    /// Emits records of 8 bytes into a lane while there is room, and returns the slot of each batch.
+    fn fill(outputs: &mut Outputs, lane: usize, most: usize) -> Vec<usize> {
+        for _ in 0..most {
+            if outputs.has_room() {
+                outputs.begin_record();
+                outputs.push::<u64>(0, lane, Meta { at: EventTime(1), partition: 0 }, &u64::MAX);
+            }
+        }
+        core::iter::from_fn(|| outputs.take_ready()).map(|(slot, _)| slot).collect()
+    }
+
+    /// The reader of a slot processes all that is in flight, and is late with it.
+    fn process_late(outputs: &mut Outputs, slot: usize) {
+        outputs.processed(slot, u64::MAX, Time::ZERO + 10 * CHANNEL_IN_FLIGHT_TARGET);
+    }
+
+    #[test]
+    fn in_round_robin_an_idle_reader_gets_a_batch_although_another_one_is_behind() {
+        let mut outputs = to_two_readers(Partitioner::Rebalance, ReaderKind::Plain);
+        assert_eq!(fill(&mut outputs, 0, 100), [0, 1, 0, 1, 1, 0, 1], "the second one is full");
+        process_late(&mut outputs, 0);
+        assert_eq!(fill(&mut outputs, 0, 100), [0]);
+    }
+
+    #[test]
+    fn an_idle_reader_gets_its_open_batch_while_the_sender_waits_for_a_slow_one() {
+        let mut outputs = to_two_readers(Partitioner::Hash, ReaderKind::Plain);
+        assert_eq!(fill(&mut outputs, 1, 1), []);
+        assert_eq!(fill(&mut outputs, 0, 100), [0; 4]);
+        assert!(!outputs.feed_idle_readers(), "windows that are opening cause no small batches");
+        process_late(&mut outputs, 0);
+        assert!(!fill(&mut outputs, 0, 100).contains(&1));
+        assert!(outputs.feed_idle_readers());
+        assert_eq!(fill(&mut outputs, 0, 0), [1]);
+    }
+
+    #[test]
+    fn only_windows_in_front_of_a_service_can_be_overdrawn() {
+        for (reader, asks) in [(ReaderKind::BeforeAsking, false), (ReaderKind::Asking, true)] {
+            let mut outputs = to_two_readers(Partitioner::Hash, reader);
+            fill(&mut outputs, 0, 100);
+            outputs.overdraw(true);
+            assert_eq!(fill(&mut outputs, 0, 100).len(), if asks { 50 } else { 0 });
+            assert_eq!(outputs.waits_for_service(), asks);
+            outputs.overdraw(false);
+            assert!(!outputs.has_room());
+            process_late(&mut outputs, 0);
+            assert!(outputs.has_room() && !outputs.waits_for_service());
+        }
     }
 
     #[test]

@@ -214,10 +214,6 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         self.requests.saturated_until()
     }
 
-    fn read_through_operators(&mut self) {
-        self.requests.end_flow_control();
-    }
-
     fn requests_busy(&self, now: Time) -> Option<Duration> {
         Some(self.requests.busy_until(now))
     }

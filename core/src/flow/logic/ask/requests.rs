@@ -151,8 +151,6 @@ pub(super) struct Requests<T: Record> {
     /// How many requests the service has answered.
     answers: u64,
     flow: FlowControl,
-    /// False if only the bytes that it holds limit what it takes.
-    is_paced: bool,
     /// How many have failed since the last answer.
     failed_in_a_row: u32,
     /// When the first of these failed.
@@ -188,7 +186,6 @@ impl<T: Record> Requests<T> {
             floors: BTreeSet::new(),
             remembered: Remembered::new(ask.remembered),
             flow: FlowControl::new(ask.at_once, ask.timeout),
-            is_paced: true,
             ask,
             bytes: 0,
             clock: EventTime::MIN,
@@ -240,15 +237,11 @@ impl<T: Record> Requests<T> {
         self.flow.busy_until(now, self.asked.len())
     }
 
-    pub(super) const fn end_flow_control(&mut self) {
-        self.is_paced = false;
-    }
-
     /// Until when further records would only wait. If requests fail, only further records can show
     /// whether the service is down or refuses these.
     pub(super) fn saturated_until(&self) -> Option<Time> {
         let waiting = self.waiting.len().saturating_sub(self.failed_in_a_row as usize);
-        self.flow.saturated_until(waiting).filter(|_| self.is_paced && !self.is_silent())
+        self.flow.saturated_until(waiting).filter(|_| !self.is_silent())
     }
 
     /// Bytes of the records that are held, and of their answers.

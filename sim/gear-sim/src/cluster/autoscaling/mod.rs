@@ -36,8 +36,6 @@ pub(crate) const NAME: &str = "autoscaling";
 const RISE: f64 = 15.0;
 /// The seconds in which the service is down. That is longer than the wait before a step down.
 const OUTAGE: Range<f64> = 50.0..200.0;
-/// The requests that a task has under way.
-const REQUESTS: u32 = 4;
 /// Timers take all executors for this long, at this interval.
 const BURST: Duration = Duration::from_secs(4);
 const BURST_MICROS: i64 = 25_000_000;
@@ -67,6 +65,14 @@ enum Shape {
     FullCluster,
 }
 
+/// How records reach a cheap processor between the source and the operator that asks the service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Relay {
+    None,
+    RoundRobin,
+    Keyed,
+}
+
 /// What a seed decides about the job.
 #[derive(Clone, Copy, Debug)]
 struct Plan {
@@ -78,8 +84,9 @@ struct Plan {
     reports_lag: bool,
     /// The job has production's source for Kafka, on the model of a cluster.
     reads_kafka: bool,
-    /// Another processor stands between the source and the operator that asks the service.
-    has_relay: bool,
+    relay: Relay,
+    /// The requests that a task has under way. With more of them, each takes longer.
+    requests: u32,
     /// The sink has this many tasks, however many executors there are.
     fixed_sink: Option<u32>,
     has_faults: bool,
@@ -105,9 +112,10 @@ impl Plan {
             is_source_slow: by_partitions || shape != HotKey && random.permille(400),
             reports_lag: random.permille(700),
             reads_kafka: random.permille(if by_partitions { 700 } else { 100 }),
-            has_relay: random.permille(500),
+            relay: random.pick(&[Relay::None, Relay::RoundRobin, Relay::Keyed]),
             fixed_sink: random.pick(&[None, None, Some(1), Some(5)]).filter(|_| shape != SlowSink),
             has_faults: random.permille(500),
+            requests: random.pick(&[4, 4, 25]),
         }
     }
 
@@ -270,15 +278,17 @@ impl Autoscaled {
         let read = numbers.inspect("read", move |_| work());
         let ask = async |number: u64| Ok::<_, String>(number);
         // Without a record that waits, the first ones of an outage would be quarantined sooner.
-        let (at_once, retries) = (REQUESTS as usize, 10);
-        match (self.plan.asks(), self.plan.has_relay) {
-            (false, _) => self.count(read),
-            (true, false) => self.count(read.ask("lookup", ask).at_once(at_once).retries(retries)),
-            (true, true) => {
-                let relayed = read.rebalance().map("relay", |number| number);
-                self.count(relayed.ask("lookup", ask).at_once(at_once).retries(retries));
+        let (at_once, retries) = (self.plan.requests as usize, 10);
+        let relayed = match (self.plan.asks(), self.plan.relay) {
+            (false, _) => return self.count(read),
+            (true, Relay::None) => read.fork(),
+            (true, Relay::RoundRobin) => read.rebalance().map("relay", |number| number).fork(),
+            (true, Relay::Keyed) => {
+                let keyed = read.key_by(|number| mix(*number) % 1_000);
+                keyed.scan("relay", 0_u8, |_: &mut u8, number: u64| Some(number)).fork()
             }
-        }
+        };
+        self.count(relayed.ask("lookup", ask).at_once(at_once).retries(retries));
     }
 
     fn count(&self, read: Stream<u64, impl Flow<Out = u64>>) {
@@ -351,7 +361,7 @@ impl Work for Autoscaled {
     fn service(&self, now: Time) -> Option<(Duration, bool)> {
         let second = now.since(Time::ZERO).as_secs_f64();
         let takes = if second < self.plan.fall() {
-            self.plan.cost() * REQUESTS
+            self.plan.cost() * self.plan.requests
         } else {
             Duration::from_millis(1)
         };

@@ -29,6 +29,8 @@ const CROWDED_MAX: f64 = 100.0;
 const EPOCH_GAP_MAX: f64 = 4.0;
 /// The most seconds of work that a task may hold for a service that answers.
 const HELD_SECONDS_MAX: f64 = 5.0;
+/// Or, if that is more, this many times the time of an answer: windows overshoot when load rises.
+const HELD_ANSWERS_MAX: f64 = 30.0;
 
 #[derive(Default)]
 pub(super) struct Rules {
@@ -140,8 +142,9 @@ impl Rules {
         let tasks = app.executors.values().flat_map(|it| it.tasks.values());
         let held = tasks.filter_map(|it| it.sum_of("waiting_records")).max().unwrap_or(0);
         let seconds = held as f64 * plan.cost().as_secs_f64();
-        let is_paced = plan.shape == Shape::SlowService && !plan.has_relay;
-        if is_paced && !plan.has_faults && seconds > HELD_SECONDS_MAX {
+        let most =
+            HELD_SECONDS_MAX.max(HELD_ANSWERS_MAX * (plan.cost() * plan.requests).as_secs_f64());
+        if plan.shape == Shape::SlowService && !plan.has_faults && seconds > most {
             return Err(format!("a task holds {seconds:.1} s of work for its service"));
         }
         if plan.asks() && !plan.has_faults && second > self.committed.1 + EPOCH_GAP_MAX {
