@@ -176,7 +176,9 @@ impl Reports {
         for id in had.difference(&has) {
             let reason = match self.grants.get(id).map(|grant| &grant.state) {
                 Some(ProcessState::Exited { reason }) => reason.clone(),
-                _ => format!("the masters ended {id}: its worker is lost, or it was given up"),
+                _ => format!(
+                    "the masters ended {id}: its node is lost or drained, or it was given up"
+                ),
             };
             out.push(Change::Gone(*id, reason));
         }

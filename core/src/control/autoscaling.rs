@@ -92,7 +92,7 @@ pub struct Allowance {
     pub(crate) room: Option<u32>,
     /// The executors that it has to give back.
     pub(crate) leaving: BTreeSet<ExecutorId>,
-    /// Who needs their room, in words.
+    /// Who needs their room, or the free room that the app does not get, in words.
     pub(crate) needed_by: String,
 }
 

@@ -128,17 +128,22 @@ pub(super) fn resize<F: Faults>(view: &View<'_>, failures: &Failures, change: &m
     }
 }
 
-/// The room on the workers that no process could ever use which waits, or has to leave its node.
-pub(super) fn unclaimed_room<F: Faults>(view: &View<'_>, change: &Change) -> Room {
-    let mut room = Room::new(view, change, None);
+/// For each app with such processes, one that waits for a place or has to leave its node.
+pub(super) fn awaiting_room<'a>(view: &'a View<'_>) -> impl Iterator<Item = (AppId, Request)> + 'a {
     let needs_place = |(_, it): &(ProcessId, &Assignment)| {
         it.place.is_none_or(|place| view.state.drains.contains(&place.worker))
     };
-    for (id, app) in view.state.running().filter(|_| !F::has(Fault::GrowIntoAwaitedRoom)) {
-        if let Some((process, _)) = app.processes(id).find(needs_place) {
-            room.keep_for(&request(view.inputs, id, app, process.role));
-        }
-    }
+    view.state.running().filter_map(move |(id, app)| {
+        let (process, _) = app.processes(id).find(needs_place)?;
+        Some((id, request(view.inputs, id, app, process.role)))
+    })
+}
+
+/// The room on the workers that none of these processes could ever use.
+pub(super) fn unclaimed_room<F: Faults>(view: &View<'_>, change: &Change) -> Room {
+    let mut room = Room::new(view, change, None);
+    let awaiting = awaiting_room(view).filter(|_| !F::has(Fault::GrowIntoAwaitedRoom));
+    awaiting.for_each(|(_, request)| room.keep_for(&request));
     room
 }
 

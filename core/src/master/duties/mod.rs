@@ -307,6 +307,7 @@ impl<F: Faults> Leader<F> {
         drain::drain(view, &mut self.waiting, &mut change);
         versions::update::return_from_failed::<F>(view, &mut change);
         self.preemption.reclaim(view, &mut change);
+        self.preemption.name_holds(&mut self.waiting);
         autoscaling::resize::<F>(view, &self.failures, &mut change);
         self.rebalancing.move_one::<F>(view, &self.failures, &mut change);
         forget_ended(view, &mut change);

@@ -4,23 +4,23 @@
 //! The leader names the executors, and the app master moves their tasks by an ordinary step. So
 //! nothing rolls back. The choice follows from the state, and is made again with each decision.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::slice;
 
-use super::autoscaling::{demand, granted, is_quiet, release, unclaimed_room};
+use super::autoscaling::{awaiting_room, demand, granted, is_quiet, release, unclaimed_room};
+use super::drain::remove;
 use super::placement::request;
 use super::versions::room::Room;
-use super::{Change, View};
+use super::{Change, View, Waiting};
 use crate::collect::CollectMap;
 use crate::control::{Allowance, ProcessId, Role, Wish};
 use crate::fault::NoFaults;
 use crate::id::{AppId, ExecutorId, NodeId};
 use crate::master::state::App;
-use crate::request::Level;
 use crate::scheduler::{Request, covers, sum};
 use crate::time::{Duration, Time, seconds};
 
@@ -34,6 +34,8 @@ pub(super) struct Preemption {
     allowances: BTreeMap<AppId, Allowance>,
     /// Since when each of these apps has been asked for an executor.
     since: BTreeMap<AppId, Time>,
+    /// The apps that lack room, each with the name of an app whose hold keeps it from giving any.
+    held_up: BTreeMap<AppId, String>,
 }
 
 /// An app that has more executors than its minimum.
@@ -45,6 +47,7 @@ struct Donor {
     /// Those that stay so far, the newest first.
     executors: Vec<(ExecutorId, NodeId)>,
     allowance: Allowance,
+    is_held: bool,
 }
 
 /// A process that needs room.
@@ -66,11 +69,25 @@ impl Preemption {
         if !is_quiet(view, change) {
             return;
         }
-        let mut donors = donors(view);
+        let donors = donors(view);
         let claims = if donors.is_empty() { Vec::new() } else { claims(view) };
-        if !claims.is_empty() {
-            let mut room = Room::after_exits(view, change);
-            claims.iter().for_each(|claim| make_room(view, claim, &mut donors, &mut room));
+        let (held, mut donors): (Vec<_>, Vec<_>) = donors.into_iter().partition(|it| it.is_held);
+        let mut room = None;
+        self.held_up.clear();
+        for claim in &claims {
+            let holder = held.iter().find(|it| claim.may_take_from(it));
+            if holder.is_none()
+                && claim.drained.is_none()
+                && !donors.iter().any(|it| claim.may_take_from(it))
+            {
+                continue;
+            }
+            let room = room.get_or_insert_with(|| Room::after_exits(view, change));
+            if !make_room(view, claim, &mut donors, room)
+                && let Some(holder) = holder.and_then(|it| view.state.app(it.request.app))
+            {
+                self.held_up.insert(claim.request.app, holder.spec().name.clone());
+            }
         }
         self.allowances = donors.into_iter().map(|it| (it.request.app, it.allowance)).collect_map();
         self.note_full(view, change);
@@ -82,19 +99,32 @@ impl Preemption {
                 view.state.app(*id).and_then(|app| demand(view, *id, app)).map(|it| &it.1.spare);
             for executor in &allowance.leaving {
                 let is_spare = spare.is_some_and(|spare| spare.contains(executor));
-                if is_spare || is_late {
+                if is_spare {
                     release(*id, *executor, change);
-                    self.since.remove(id);
-                }
-                if is_late && !is_spare {
+                } else if is_late {
                     let (seconds, other) = (YIELD_PATIENCE.as_secs(), &allowance.needed_by);
-                    let text = format!(
-                        "{id} has not given {executor} back within {seconds} s, so it is ended to \
-                         make room for {other}"
+                    let why = format!(
+                        "its app did not give it back within {seconds} s, so the leader ended it \
+                         to make room for {other}"
                     );
-                    change.notice(Level::Warning, text);
+                    remove(*id, *executor, change);
+                    change.note_loss(ProcessId { app: *id, role: Role::Executor(*executor) }, why);
+                } else {
+                    continue;
                 }
+                self.since.remove(id);
             }
+        }
+    }
+
+    /// Adds to the reasons for which apps wait that a hold keeps the room from them.
+    pub(super) fn name_holds(&self, waiting: &mut Waiting) {
+        for (id, name) in &self.held_up {
+            let hint = format!(
+                "; `{name}` is held at its size, and gives executors back only after `gear-node \
+                 scale {name} --release`"
+            );
+            waiting.entry(*id).and_modify(|why| why.push_str(&hint));
         }
     }
 
@@ -116,9 +146,17 @@ impl Preemption {
                     .get_or_insert_with(|| unclaimed_room::<NoFaults>(view, change))
                     .has_other(&one),
             };
-            if leaving > 0 || !has_room {
-                self.allowances.entry(id).or_default().room =
-                    Some(placed.saturating_sub(leaving) as u32);
+            if leaving == 0 && has_room {
+                continue;
+            }
+            let allowance = self.allowances.entry(id).or_default();
+            allowance.room = Some(placed.saturating_sub(leaving) as u32);
+            if leaving == 0
+                && let Some((other, _)) = awaiting_room(view).find(|(other, _)| *other != id)
+                && Room::new(view, change, None).has_other(&one)
+            {
+                let name = view.state.app(other).map_or("", |it| &it.spec().name);
+                allowance.needed_by = format!("`{name}`, which waits for room");
             }
         }
     }
@@ -127,15 +165,14 @@ impl Preemption {
 /// The apps that can give executors back, the first one first.
 fn donors(view: &View<'_>) -> Vec<Donor> {
     let donor = |(id, app): (AppId, &App)| {
-        demand(view, id, app).filter(|_| !view.state.is_held(app))?;
+        demand(view, id, app)?;
         // One that is about to be replaced has its new place already.
-        let moves = |executor| {
-            app.executors().any(|(_, it)| it.replaces == Some(executor) && it.place.is_some())
-        };
+        let replacements = app.executors().filter(|(_, it)| it.place.is_some());
+        let moving: BTreeSet<_> = replacements.filter_map(|(_, it)| it.replaces).collect();
         let placed = granted(app).filter_map(|(executor, it)| Some((executor, it.place?.worker)));
         let mut executors: Vec<_> = placed.collect();
         let surplus = executors.len().saturating_sub(app.spec().range()?.min as usize);
-        executors.retain(|(executor, _)| !moves(*executor));
+        executors.retain(|(executor, _)| !moving.contains(executor));
         executors.reverse();
         let request = request(view.inputs, id, app, Role::Executor(ExecutorId(1)));
         (surplus > 0).then(|| Donor {
@@ -143,6 +180,7 @@ fn donors(view: &View<'_>) -> Vec<Donor> {
             surplus,
             executors,
             allowance: Allowance::default(),
+            is_held: view.state.is_held(app),
         })
     };
     let mut donors: Vec<_> = view.state.running().filter_map(donor).collect();
@@ -157,8 +195,8 @@ fn claims(view: &View<'_>) -> Vec<Claim> {
     let runs = |(_, app): &(AppId, &App)| app.wish.0 == Wish::Run && app.master.is_some();
     for (id, app) in view.state.running().filter(runs) {
         let claim = |role, drained| Claim { request: request(view.inputs, id, app, role), drained };
-        let moves =
-            |role| app.executors().any(|(_, it)| it.replaces.map(Role::Executor) == Some(role));
+        let moving: BTreeSet<_> = app.executors().filter_map(|(_, it)| it.replaces).collect();
+        let moves = |role| matches!(role, Role::Executor(it) if moving.contains(&it));
         for (process, assignment) in app.processes(id) {
             match assignment.place.map(|place| place.worker) {
                 None => {
@@ -207,20 +245,16 @@ impl Donor {
     }
 }
 
-/// Finds a place for a claim, and takes executors from the donors if there is none.
-fn make_room(view: &View<'_>, claim: &Claim, donors: &mut [Donor], room: &mut Room) {
+/// Places a claim, and takes executors from the donors if no worker has room. False if even that
+/// does not make room.
+fn make_room(view: &View<'_>, claim: &Claim, donors: &mut [Donor], room: &mut Room) -> bool {
     let place = |room: &mut Room| {
         room.place(slice::from_ref(&claim.request), view.scheduler)
             .iter()
             .any(|it| it.waiting.is_none())
     };
-    if claim.drained.is_none() && !donors.iter().any(|it| claim.may_take_from(it)) || place(room) {
-        return;
-    }
-    if let Some((ProcessId { app, role: Role::Executor(executor) }, _)) = claim.drained
-        && let Some(own) = donors.iter_mut().find(|it| it.request.app == app && it.surplus > 0)
-    {
-        return own.give(executor, claim.in_words(view));
+    if place(room) {
+        return true;
     }
     let workers = room.workers().filter(|it| it.could_ever_run(&claim.request));
     let choices = workers.filter_map(|worker| {
@@ -239,17 +273,28 @@ fn make_room(view: &View<'_>, claim: &Claim, donors: &mut [Donor], room: &mut Ro
     let cost = |(taken, _): &(Vec<(usize, ExecutorId)>, NodeId)| {
         (taken.last().map(|(donor, _)| *donor), taken.len(), Reverse(taken.first().map(|it| it.1)))
     };
-    let Some((taken, node)) = choices.min_by_key(cost) else { return };
+    let choice = choices.min_by_key(cost);
+    // An app shrinks for a drain, unless it can move to the room of a lower priority.
+    let is_lower = |(at, _): &(usize, _)| donors[*at].request.priority < claim.request.priority;
+    if !choice.as_ref().is_some_and(|(taken, _)| taken.iter().all(is_lower))
+        && let Some((ProcessId { app, role: Role::Executor(executor) }, _)) = claim.drained
+        && let Some(own) = donors.iter_mut().find(|it| it.request.app == app && it.surplus > 0)
+    {
+        own.give(executor, claim.in_words(view));
+        return true;
+    }
+    let Some((taken, node)) = choice else { return false };
     for (at, executor) in taken {
         donors[at].give(executor, claim.in_words(view));
         room.vacate(node, &donors[at].request);
     }
-    place(room);
+    place(room)
 }
 
 /// Counts the executors as gone that others would give back for this version of an app.
 pub(super) fn vacate_surplus(view: &View<'_>, app: AppId, priority: i32, room: &mut Room) {
-    let gives = |it: &&Donor| it.request.app != app && it.request.priority < priority;
+    let gives =
+        |it: &&Donor| !it.is_held && it.request.app != app && it.request.priority < priority;
     for donor in donors(view).iter().filter(gives) {
         let surplus = donor.executors.iter().take(donor.surplus);
         surplus.for_each(|(_, node)| room.vacate(*node, &donor.request));

@@ -268,7 +268,7 @@ fn on_hold(id: RequestId, app: AppId, holds: bool, state: &State, change: &mut C
         return Reply::Refused { reason };
     }
     if set_drained(held.hold_key(), holds, state, change) {
-        let what = if holds { "is held at its size" } else { "is no longer held at its size" };
+        let what = if holds { "is held at its size" } else { "follows its load again" };
         change.notice(Level::Info, format!("{app} {what}"));
     }
     done(id, state, change)

@@ -7,6 +7,7 @@ use core::fmt::Debug;
 
 use super::updates::{Cluster, SECOND};
 use super::world::{World, executor, spec};
+use crate::control::{Allowance, Resources};
 use crate::control::{AppSpec, AutoscalingStatus, Decision, Demand, Reply, Request, Wish};
 use crate::fault::{Fault, Faults, NoFaults};
 use crate::id::{AppId, ExecutorId, NodeId};
@@ -195,9 +196,38 @@ fn a_held_app_neither_grows_nor_yields_also_in_its_next_version() {
     let live = world.submit(AppSpec { priority: 1, ..spec("live", 2) });
     world.run(100 * SECOND);
     assert_eq!((placed(&world, app), placed(&world, live)), (2, 1));
+    let Reply::Apps { apps, .. } = world.command(Request::Apps) else { panic!() };
+    let waiting = &apps.iter().find(|it| it.app == live).unwrap().waiting;
+    assert!(waiting.ends_with("--release`"), "{waiting}");
     world.command(Request::Wish { app, wish: Wish::Kill });
     let Reply::Submitted { app } = world.command(Request::Restart { app }) else { panic!() };
     assert_eq!(world.command(Request::Held), Reply::Held([app].into()));
     world.command(Request::Hold { app, holds: false });
     assert_eq!(world.command(Request::Held), Reply::Held([].into()));
+}
+
+#[test]
+fn for_a_drain_an_app_takes_the_room_of_a_lower_priority_before_it_shrinks() {
+    let mut world = Cluster::with_workers(1, 2, 4);
+    let backfill = submit(&mut world);
+    let arguments = vec!["--autoscale-executors=1..2".into()];
+    let live = world.submit(AppSpec { arguments, priority: 1, ..spec("live", 1) });
+    ask(&mut world, live, 2, &[]);
+    ask(&mut world, backfill, 6, &[]);
+    assert_eq!((placed(&world, backfill), placed(&world, live)), (6, 2));
+    let node = NodeId(world.worker_of(executor(live, 1)).unwrap());
+    world.command(Request::Drain { node, drains: true });
+    world.run(3 * SECOND);
+    assert_eq!((leaving(&world, backfill).len(), leaving(&world, live)), (4, vec![]));
+}
+
+#[test]
+fn an_app_is_told_for_whom_the_free_room_is_kept() {
+    let mut world = Cluster::with_workers(1, 1, 4);
+    let app = submit(&mut world);
+    let small = spec("large", 1);
+    world.submit(AppSpec { executor: Resources { slots: 4, ..small.executor }, ..small });
+    ask(&mut world, app, 3, &[]);
+    let Allowance { room, needed_by, .. } = &world.allowances[&app];
+    assert_eq!((*room, needed_by.as_str()), (Some(1), "`large`, which waits for room"));
 }

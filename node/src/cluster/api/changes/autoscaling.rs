@@ -55,7 +55,9 @@ pub(crate) async fn get(State(api): State<Api>) -> Result<Json<Autoscaling>, Pro
     // A leader of an earlier version refuses the question, and holds no app.
     let held = match api.ask(Request::Held).await {
         Ok(Reply::Held(apps)) => apps,
-        _ => BTreeSet::new(),
+        Ok(other) => return Err(Problem::of_reply(&other)),
+        Err(problem) if problem.code == Code::Refused => BTreeSet::new(),
+        Err(problem) => return Err(problem),
     };
     let dated = |it: Decision| ScalingDecision { at: now - it.age.as_secs_f64(), text: it.text };
     let apps = status.apps.into_iter().map(|(app, it)| AutoscaledApp {
