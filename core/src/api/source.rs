@@ -567,6 +567,9 @@ pub const IDLE: &str = "idle";
 /// The metric of a source that says how many records it has yet to read. With it, autoscaling can
 /// size a step; without it, each step doubles the executors.
 pub const LAG_RECORDS: &str = "lag_records";
+/// The metric of a source that counts the partitions whose server it cannot reach. With it,
+/// autoscaling does not take an outage for low load.
+pub const UNAVAILABLE_PARTITIONS: &str = "unavailable_partitions";
 
 /// The last character of the name of a partition that stands for later ones.
 const GROWING: char = '+';

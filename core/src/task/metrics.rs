@@ -11,7 +11,7 @@ use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::flow::chain::push::{Guard, guarded};
 use crate::flow::outputs::dead_letters::DeadLetters;
-use crate::metrics::{BUSY, Figures, REQUESTS_BUSY, STARVED};
+use crate::metrics::{BUSY, Figures, STARVED};
 use crate::request::{Level, Notice};
 use crate::tail::TailRecord;
 use crate::time::{Duration, Time};
@@ -45,10 +45,10 @@ impl<F: Faults> Task<F> {
         figures
     }
 
-    /// How long a source has waited for input, or an operator for its service, as a metric.
-    pub(crate) fn waited(&self, now: Time) -> Option<(&'static str, Duration)> {
+    /// How long a source has waited for input, or an operator for its service, as metrics.
+    pub(crate) fn waited(&self, now: Time) -> impl Iterator<Item = (&'static str, Duration)> {
         let starved = self.is_source.then(|| (STARVED, self.starved.total_until(now)));
-        starved.or_else(|| Some((REQUESTS_BUSY, self.logic.requests_busy(now)?)))
+        starved.into_iter().chain(self.logic.service_times(now).into_iter().flatten())
     }
 
     /// Bytes of state, of the batches that wait at the inputs, and of the outputs' buffers.

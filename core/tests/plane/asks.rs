@@ -266,6 +266,33 @@ fn records_that_a_service_refuses_do_not_keep_it_from_the_others() {
     assert_eq!(refused(&mut rig, 1), 6);
 }
 
+#[test]
+fn a_task_takes_a_burst_that_has_used_up_the_credit_of_its_sender() {
+    let mut rig = without_retries(2);
+    give(&mut rig, &[1, 2, 3, 4]);
+    for (records, is_taken) in [(100, false), (40_000, true)] {
+        give(&mut rig, &(0..records).collect::<Vec<_>>());
+        wait(&mut rig, Duration::from_millis(400));
+        assert_eq!(rig.task.figures().records_in > 4, is_taken);
+    }
+}
+
+#[test]
+fn after_an_outage_the_oldest_records_are_asked_about_first() {
+    let mut rig = without_retries(2);
+    give(&mut rig, &(1..=30).collect::<Vec<_>>());
+    for _ in 0..8 {
+        fail(&mut rig);
+        wait(&mut rig, seconds(10));
+    }
+    while asked(&rig).first().is_none_or(|it| *it < 10) {
+        fail(&mut rig);
+        wait(&mut rig, seconds(10));
+    }
+    reply(&mut rig, 0);
+    assert_eq!(asked(&rig).last(), Some(&1));
+}
+
 /// A task that repeats no request, as long as the service works.
 fn without_retries(at_once: usize) -> Rig {
     let plane = Plane::of(true, |numbers: Stream<u64>| {

@@ -60,7 +60,7 @@ fn an_app_grows_with_its_input_and_keeps_its_size_through_changes() {
     });
     let (took, shown) = (began.elapsed(), run("app", &["1"]).ok().out);
     println!("it has caught up after {took:.0?}\n{shown}");
-    assert!(shown.contains("is running") && shown.contains("executors: input comes"), "{shown}");
+    assert!(shown.contains("is running") && shown.contains("instead of 1: input comes"), "{shown}");
     let fed = [low.stop(), high.stop()];
     let grown = cluster.app(AppId(1));
     assert_eq!((grown.restarts, rest::metric(at, "gear_app_recoveries_total") as u64), (0, 0));

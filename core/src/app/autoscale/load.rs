@@ -59,8 +59,8 @@ pub(super) struct InputLoad {
     pub(super) is_service: bool,
     /// Records a second that the source has read, or about which the service has answered.
     pub(super) rate: f64,
-    /// A task of the source has hardly ever found its input empty. For a service: it does not
-    /// answer, or the operator still holds the records of such a time.
+    /// A task of the source has hardly ever found its input empty. For a service: it is the
+    /// limit, and it is slow or the operator still holds the records of an outage.
     pub(super) is_pressed: bool,
     /// The records that wait there or in front of it; none if a source does not count them.
     pub(super) lag: Option<f64>,
@@ -76,8 +76,12 @@ pub(super) struct Load {
     pub(super) busy: Vec<f64>,
     /// Each is judged by itself, because their records can differ much in cost.
     pub(super) inputs: Vec<InputLoad>,
-    /// A task has waited for its state for a good part of the time.
+    /// A task has waited for its state for a good part of the time, or for its first response.
     pub(super) is_cold: bool,
+    /// The service or the source that does not respond. Then the sample says nothing of the load.
+    pub(super) outage: Option<Limit>,
+    /// The partitions whose lag is counted.
+    pub(super) partitions: usize,
     /// The fewest executors whose memory is twice the state.
     pub(super) executors_for_state: u32,
     /// The processor that waits for something outside, if the threads are not the limit.

@@ -70,6 +70,8 @@ pub(super) struct Autoscaler {
 struct Supply {
     wanted: u32,
     room: u32,
+    /// What the leader has said that the app can have.
+    granted: Option<u32>,
     since: Time,
 }
 
@@ -121,7 +123,13 @@ impl Autoscaler {
         let staying = fleet.usable_executors().filter(|it| !allowance.leaving.contains(it));
         let (wanted, room) = (self.policy.as_ref()?.wanted(), staying.count() as u32);
         if (wanted, room) != (self.supply.wanted, self.supply.room) {
-            self.supply = Supply { wanted, room, since: now };
+            self.supply = Supply { wanted, room, granted: allowance.room, since: now };
+        }
+        // Room has come free, and the processes that the leader starts there need their time.
+        if core::mem::replace(&mut self.supply.granted, allowance.room).is_some()
+            && allowance.room.is_none()
+        {
+            self.supply.since = now;
         }
         let to = self.range.clamp(wanted.min(room));
         if to <= from && !allowance.leaving.is_disjoint(used) {
@@ -140,7 +148,7 @@ impl Autoscaler {
                 return None;
             }
             let reason = match granted.filter(|granted| *granted < wanted) {
-                Some(room) => Reason::LacksRoom { wanted, room },
+                Some(room) => Reason::LacksRoom { wanted, room, kept_for: allowance.needed_by },
                 None => Reason::Starting { wanted, started: room },
             };
             self.say(now, reason, out);
@@ -182,7 +190,7 @@ impl<F: Faults> AppMaster<F> {
             sampled: Attempt::default(),
             workers: 0,
             allowance: None,
-            supply: Supply { wanted: 0, room: 0, since: Time::ZERO },
+            supply: Supply { wanted: 0, room: 0, granted: None, since: Time::ZERO },
             step: None,
             failures: 0,
             not_before: Time::ZERO,

@@ -73,7 +73,11 @@ impl Backlog {
     }
 
     fn vanishes(self) -> bool {
-        self.lag.is_some_and(|lag| lag + VANISHES_WITHIN * self.growth <= 0.0)
+        self.vanishes_within(VANISHES_WITHIN)
+    }
+
+    fn vanishes_within(self, seconds: f64) -> bool {
+        self.lag.is_some_and(|lag| lag + seconds * self.growth <= 0.0)
     }
 
     /// Orders the inputs of an app: the greatest one decides its size.
@@ -104,6 +108,10 @@ pub(super) struct Policy {
     behind_for: usize,
     /// The last of these, counted from 1, in which it has read less than half of the usual.
     stalled_at: Option<usize>,
+    /// The last sample of an outage, and how many it has had. Short breaks do not end it.
+    outage: (usize, usize),
+    /// The partitions with a known lag in the last sample.
+    partitions: usize,
     /// What has caused a step up, until the step is judged.
     before_step: Option<(Load, Backlog)>,
     ceiling: Option<Ceiling>,
@@ -142,6 +150,8 @@ impl Policy {
             behind: Vec::new(),
             behind_for: 0,
             stalled_at: None,
+            outage: (0, 0),
+            partitions: 0,
             before_step: None,
             ceiling: None,
             waiting_capacity: None,
@@ -183,9 +193,16 @@ impl Policy {
             self.needs.clear();
             self.on_new_tasks();
         }
+        // New partitions bring their lag at once, which would look like a flood of input.
+        if core::mem::replace(&mut self.partitions, load.partitions) < self.partitions {
+            self.on_new_tasks();
+        }
         self.now += 1;
         if self.now.is_multiple_of(HOUR) {
             self.shrink_wait = WAIT_MIN.max(self.shrink_wait / 2);
+        }
+        if let Some(limit) = load.outage {
+            return self.in_outage(limit);
         }
         let age = self.now - self.began;
         self.is_settled |= age > 1 && !load.is_cold || age > FIVE_MINUTES;
@@ -204,7 +221,10 @@ impl Policy {
         self.behind_for += 1;
         let earlier = self.stalled_at.filter(|_| self.behind_for > 1);
         let mut inputs = load.inputs.iter().zip(&self.mean_rates);
-        let stalls = inputs.any(|(it, mean)| is_behind(it, &load) && it.rate < mean / 2.0);
+        let is_service_behind = load.inputs.iter().any(|it| it.is_service && it.is_pressed);
+        let stalls = inputs.any(|(it, mean)| {
+            it.is_service == is_service_behind && is_behind(it, &load) && it.rate < mean / 2.0
+        });
         self.stalled_at = stalls.then_some(self.behind_for).or(earlier);
         if self.ceiling.is_none_or(|it| self.now >= it.until) {
             // A step down that has not begun comes too late.
@@ -216,7 +236,24 @@ impl Policy {
         }
         self.behind.push(load);
         self.behind.drain(..self.behind.len().saturating_sub(WINDOW));
-        (self.behind_for >= WINDOW).then(|| self.when_behind::<F>())?
+        (self.behind.len() >= WINDOW).then(|| self.when_behind::<F>())?
+    }
+
+    /// An outage is no evidence for a step up, for one down, or against the last step.
+    fn in_outage(&mut self, limit: Limit) -> Option<Reason> {
+        let (last, samples) = self.outage;
+        let samples = if self.now <= last + WINDOW { samples + 1 } else { 1 };
+        self.outage = (self.now, samples);
+        self.behind.clear();
+        self.behind_for += 1;
+        (self.stalled_at, self.before_step) = (Some(self.behind_for), None);
+        if samples >= WINDOW {
+            self.needs.clear();
+            self.period.clear();
+            (self.wanted, self.began, self.is_settled) = (self.executors, self.now, false);
+        }
+        self.is_limited |= samples == PATIENT_WINDOW;
+        (samples == PATIENT_WINDOW).then_some(Reason::CannotHelp(limit))
     }
 
     /// The inputs that are behind in the last sample. `mean` is that of all samples of the window.
@@ -250,6 +287,7 @@ impl Policy {
         // A step that turns the lag around has helped, even if only one partition was behind.
         if let Some((before, was)) = self.before_step.take_if(|it| it.0.executors < load.executors)
             && let Some(is) = backlogs.iter().find(|it| it.input == was.input)
+            && is.rate > 0.0
             && !(was.growth > 0.0 && is.growth < 0.0)
             && !F::has(Fault::AutoscaleUnjudged)
             && let Some(undone) = self.judge(&before, was, &load, *is)
@@ -279,13 +317,6 @@ impl Policy {
             || self.ceiling.is_some_and(|it| self.now < it.until)
         {
             return None;
-        }
-        if is_service(&backlog) && self.behind.iter().any(|it| it.inputs[backlog.input].rate <= 0.0)
-        {
-            // The beginning and the end of an outage say nothing about the rate of the service.
-            let uid = load.inputs[backlog.input].uid.clone();
-            let is_silent = backlog.rate <= 0.0 && self.behind_for >= PATIENT_WINDOW;
-            return is_silent.then(|| self.stay(Reason::CannotHelp(Limit::SilentService(uid))))?;
         }
         if backlog.rate > 0.0 {
             return self.grow(load, backlog);
@@ -318,6 +349,8 @@ impl Policy {
         let to = match (load.worthwhile(from..=enough), load.next_gain(2 * max)) {
             (to, _) if to > from => to,
             (_, Some(next)) if next <= max => next,
+            // It catches up, although not as fast as a step would be sized for.
+            _ if backlog.vanishes_within(FIVE_MINUTES as f64) => return None,
             (_, next) => return self.stay(self.why_not_more(&load, next)),
         };
         self.waiting_capacity =

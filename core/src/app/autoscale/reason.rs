@@ -24,6 +24,7 @@ pub(super) enum Limit {
     /// Several processors have work that does not divide.
     Indivisible,
     SilentService(String),
+    UnreachableSource(String),
     /// These leave the threads idle.
     WaitingSource(String),
     WaitingOperator(String),
@@ -69,6 +70,8 @@ pub(super) enum Reason {
     LacksRoom {
         wanted: u32,
         room: u32,
+        /// Who has a claim on the room that is free, in words; empty if there is none.
+        kept_for: String,
     },
     Starting {
         wanted: u32,
@@ -128,6 +131,7 @@ impl fmt::Display for Limit {
             }
             Self::Indivisible => write!(f, "too little of the work divides among tasks"),
             Self::SilentService(uid) => write!(f, "`{uid}` gets no responses from its service"),
+            Self::UnreachableSource(uid) => write!(f, "`{uid}` cannot reach its server"),
             Self::WaitingSource(uid) => write!(f, "`{uid}` waits for its server"),
             Self::WaitingOperator(uid) => write!(f, "`{uid}` waits for its service or its state"),
             Self::WaitingSink(uid) => write!(f, "the sink `{uid}` waits for its target"),
@@ -149,7 +153,7 @@ impl fmt::Display for Reason {
         let executors = |count: &u32| counted(*count, "executor");
         match self {
             Self::Grows { from, to, source, arrival, lag } => {
-                write!(f, "{from} to {to} executors: ")?;
+                write!(f, "wants {to} executors instead of {from}: ")?;
                 match lag {
                     None => write!(f, "the sources do not reach the end of their input"),
                     Some(_) if *arrival >= 1.1 => {
@@ -185,8 +189,12 @@ impl fmt::Display for Reason {
                 write!(f, "the load is low, but the state needs the memory of {count} executors")
             }
             Self::KeepsUp(count) => write!(f, "the app keeps up with {}", executors(count)),
-            Self::LacksRoom { wanted, room } => {
-                write!(f, "wants {wanted} executors, has room for {room}: add a node")
+            Self::LacksRoom { wanted, room, kept_for } => {
+                write!(f, "wants {wanted} executors, has room for {room}")?;
+                if !kept_for.is_empty() {
+                    write!(f, ", and leaves the rest to {kept_for}")?;
+                }
+                write!(f, ": add a node")
             }
             Self::Starting { wanted, started } => {
                 write!(f, "wants {wanted} executors, and waits for {} to start", wanted - started)
@@ -200,7 +208,11 @@ impl fmt::Display for Reason {
             Self::Held(count) => write!(f, "an operator holds the app at {}", executors(count)),
             Self::Released => write!(f, "the app follows its load again"),
             Self::Failed { from, to, why } => {
-                write!(f, "stays at {}, and tries {to} again later: {why}", executors(from))
+                write!(
+                    f,
+                    "the step from {from} to {} has failed, and is tried again: {why}",
+                    executors(to)
+                )
             }
         }
     }

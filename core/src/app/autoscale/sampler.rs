@@ -6,7 +6,9 @@ use alloc::vec::Vec;
 
 use super::load::{InputLoad, Load, ProcessorLoad, Units};
 use super::reason::Limit;
-use crate::api::source::{ARRIVALS, LAG_RECORDS, WHOLE_SOURCE, called, grows};
+use crate::api::source::{
+    ARRIVALS, LAG_RECORDS, UNAVAILABLE_PARTITIONS, WHOLE_SOURCE, called, grows,
+};
 use crate::app::master::Run;
 use crate::app::tasks::Tasks;
 use crate::checkpoint::plan::{AppPlan, ProcessorPlan};
@@ -15,7 +17,7 @@ use crate::fault::{Fault, Faults};
 use crate::id::{ExecutorId, ProcessorId, TaskId};
 use crate::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, REQUESTS_BUSY, WAITING_RECORDS};
 use crate::metrics::{BUSY, EXECUTOR_BUSY, SAMPLED, STARVED, STATE_WAITED};
-use crate::metrics::{ProcessFigures, TaskFigures};
+use crate::metrics::{ProcessFigures, RESPONSE_TIME, SERVICE_SILENCE, TaskFigures};
 use crate::time::Time;
 
 /// A source is behind if it waits for input for less than this share of the time.
@@ -29,6 +31,8 @@ const BLOCKED_MAX: f64 = 0.5;
 const BACKLOG_SECONDS: f64 = 2.0;
 /// Below this use of its requests, it holds them for another reason, such as their order.
 const REQUESTS_BUSY_MIN: f64 = 0.9;
+/// If responses take more microseconds, they come in too few waves to count them in a sample.
+const SLOW_RESPONSE: f64 = 250_000.0;
 
 /// Two reports on a task.
 #[derive(Clone, Debug)]
@@ -57,6 +61,22 @@ impl Interval {
     /// The present value of a metric.
     fn gauge(&self, name: &str) -> f64 {
         self.last().sum_of(name).unwrap_or(0) as f64
+    }
+
+    /// Records a second. For an operator with a service, these are the records that it has a result
+    /// for: with a backlog it takes fewer.
+    fn throughput(&self) -> f64 {
+        1e6 * match self.gauge(RESPONSE_TIME) {
+            // Little's law.
+            time if time > SLOW_RESPONSE => self.gauge(OPEN_REQUESTS) / time,
+            _ => self.rate(|it| it.sum_of(ANSWERED_REQUESTS).unwrap_or(it.records_in)),
+        }
+    }
+
+    /// True if its load cannot be measured yet: it waits for its state, or for a first response.
+    fn is_cold(&self) -> bool {
+        let has_time = self.last().sum_of(RESPONSE_TIME) != Some(0);
+        self.share(STATE_WAITED) > STATE_WAITED_MAX || self.gauge(OPEN_REQUESTS) > 0.0 && !has_time
     }
 
     fn is_blocked(&self) -> bool {
@@ -177,15 +197,16 @@ impl Sampler {
             for (index, rate) in (0..).zip(&mut sum.rates) {
                 let id = TaskId { processor: processor.id, index };
                 let Some(task) = self.0.get(&id) else { continue };
-                // A task with a backlog takes fewer records than its service answers.
-                *rate = 1e6 * task.rate(|it| it.sum_of(ANSWERED_REQUESTS).unwrap_or(it.records_in));
+                *rate = task.throughput();
                 let asking = task.share(REQUESTS_BUSY);
                 sum.busy += task.share(BUSY).max(asking);
                 if let Some(executor) = app.tasks.placement.get(&id) {
                     let most = busy.entry(*executor).or_default();
                     *most = most.max(task.share(EXECUTOR_BUSY)).max(asking);
                 }
-                load.is_cold |= task.share(STATE_WAITED) > STATE_WAITED_MAX;
+                load.is_cold |= task.is_cold();
+                let figures = task.last().connector.iter();
+                load.partitions += figures.filter(|it| it.name == LAG_RECORDS).count();
                 // The records that wait for a service are gone before the app shrinks.
                 if task.last().sum_of(REQUESTS_BUSY).is_none() {
                     state += task.last().state_bytes;
@@ -204,6 +225,14 @@ impl Sampler {
                 }
             }
             let first = self.0.get(&TaskId { processor: processor.id, index: 0 });
+            let has = |name| running.iter().any(|it| it.gauge(name) > 0.0);
+            if has(SERVICE_SILENCE) {
+                load.outage = Some(Limit::SilentService(sum.uid.clone()));
+            } else if has(UNAVAILABLE_PARTITIONS) && sum.rates.iter().all(|it| *it == 0.0) {
+                load.outage = Some(Limit::UnreachableSource(sum.uid.clone()));
+            }
+            // After an outage, the tasks find their server again one after the other.
+            load.is_cold |= has(UNAVAILABLE_PARTITIONS);
             if processor.source {
                 load.inputs.push(source_load(&processor.uid, &running));
             } else if first.is_some_and(|it| it.last().sum_of(REQUESTS_BUSY).is_some()) {
@@ -232,21 +261,21 @@ fn source_load(uid: &str, tasks: &[&Interval]) -> InputLoad {
 /// In an outage, the operator takes records that its sources then no longer count as lag. And while
 /// it works them off, the sources stand still. `before` are the inputs in front of it.
 fn service_load(uid: &str, tasks: &[&Interval], before: &[InputLoad]) -> InputLoad {
-    let rate_of = |task: &Interval| 1e6 * task.rate(|it| it.sum_of(ANSWERED_REQUESTS).unwrap_or(0));
-    let has_backlog = |task: &&Interval| {
-        let usual = 3.0 * task.gauge(OPEN_REQUESTS);
-        task.gauge(WAITING_RECORDS) > usual.max(BACKLOG_SECONDS * rate_of(task))
+    let is_wanted = before.iter().any(|it| it.is_pressed);
+    let is_pressed = |task: &&Interval| {
+        let usual = (3.0 * task.gauge(OPEN_REQUESTS)).max(BACKLOG_SECONDS * task.throughput());
+        // The sources read in the waves of a slow service, so only its own rate is steady.
+        let sets_pace = is_wanted && task.gauge(RESPONSE_TIME) > SLOW_RESPONSE;
+        (sets_pace || task.gauge(WAITING_RECORDS) > usual)
             && task.share(REQUESTS_BUSY) >= REQUESTS_BUSY_MIN
     };
-    let rate: f64 = tasks.iter().map(|it| rate_of(it)).sum();
-    let is_silent = rate == 0.0 && tasks.iter().any(|it| it.gauge(OPEN_REQUESTS) > 0.0);
     let unread: Option<f64> = before.iter().filter(|it| !it.is_service).map(|it| it.lag).sum();
     let held: f64 = tasks.iter().map(|it| it.gauge(WAITING_RECORDS)).sum();
     InputLoad {
         uid: uid.into(),
         is_service: true,
-        rate,
-        is_pressed: is_silent || tasks.iter().any(has_backlog),
+        rate: tasks.iter().map(|it| it.throughput()).sum(),
+        is_pressed: tasks.iter().any(is_pressed),
         lag: unread.map(|unread| unread + held),
     }
 }

@@ -41,6 +41,8 @@ struct App {
     /// In each minute, a window takes all threads for this many seconds.
     firing: u64,
     executors_for_state: u32,
+    /// The seconds in which its source cannot reach its server.
+    outage: core::ops::Range<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -70,6 +72,7 @@ fn app(seed: u64, executors: u32) -> App {
         cold: 0,
         firing: 0,
         executors_for_state: 0,
+        outage: 0..0,
     }
 }
 
@@ -111,18 +114,20 @@ impl App {
             let slowdown = if 60 - second % 60 <= self.firing { 100.0 } else { slowdown };
             let (shares, speed) = (self.shares(), SPEED * self.noise() / slowdown);
             let rate = lag.min(speed / shares[0]).min(self.sink.0 * SPEED);
+            let is_down = self.outage.contains(&second);
+            let rate = if is_down { 0.0 } else { rate };
             lag -= rate;
             if lag > SPEED * input(second) {
                 run.behind_until = second;
             }
             let busy = if lag > 0.0 && !self.sink.1 { 1.0 / shares[0] } else { rate / speed };
-            let busy = busy * self.working;
+            let busy = if is_down { 0.0 } else { busy * self.working };
             let (uid, rates) = ("p".into(), shares.iter().map(|it| it * rate).collect());
             let source = |uid: &str, rate, lag: f64| InputLoad {
                 uid: uid.into(),
                 is_service: false,
                 rate,
-                is_pressed: lag > 0.0,
+                is_pressed: lag > 0.0 && !is_down,
                 lag: self.has_lag.then_some(lag + self.stuck),
             };
             let cheap = self.cheap.map(|rate| source("cheap", rate, lag.min(100.0)));
@@ -139,6 +144,8 @@ impl App {
                 busy: shares.iter().map(|it| it * busy).collect(),
                 inputs: cheap.into_iter().chain([source("p", rate, lag)]).collect(),
                 is_cold,
+                partitions: 0,
+                outage: is_down.then(|| Limit::UnreachableSource("p".into())),
                 executors_for_state: self.executors_for_state,
                 waiting: Some(Limit::WaitingSink("p".into())),
                 processors: vec![ProcessorLoad { uid, units, is_sink: true, busy, rates }],
@@ -193,7 +200,7 @@ proptest! {
         let (app, load) = (app(seed, executors), 0.65 * f64::from(executors));
         let run = app.clone().run(3_600, quiet_minutes(load));
         prop_assert!(run.steps.is_empty(), "{run:?}");
-        let run = App { firing: 8, ..app }.run(1_200, |_| load);
+        let run = App { firing: 8, ..app.clone() }.run(1_200, |_| load);
         prop_assert!(run.steps.is_empty(), "{run:?}");
         let run = app.run_with::<With<{ Fault::ShrinkAtOnce as usize }>>(700, quiet_minutes(load));
         prop_assert!(run.steps.len() > 1, "{run:?}");
@@ -296,4 +303,23 @@ fn an_idle_app_shrinks_as_far_as_its_state_fits() {
 fn an_app_at_its_maximum_says_so_until_it_keeps_up() {
     let run = App { max: 4, ..app(1, 2) }.run(300, |second| if second < 60 { 6.0 } else { 2.5 });
     assert!(run.sizes() == [4] && run.says("its maximum of 4") && run.says("keeps up"), "{run:?}");
+}
+
+#[test]
+fn an_outage_neither_shrinks_an_app_nor_takes_its_last_step_back() {
+    let run = App { outage: 100..700, ..app(1, 4) }.run(700, |_| 2.5);
+    assert!(run.steps.is_empty() && run.says("`p` cannot reach its server"), "{run:?}");
+    let step = app(1, 1).run(100, rise(0.5, 3.0)).steps[0].0;
+    for begin in step + 1..step + 7 {
+        let run = App { outage: begin..begin + 20, ..app(1, 1) }.run(170, rise(0.5, 3.0));
+        assert!(run.sizes().is_sorted() && !run.says("back to"), "{run:?}");
+    }
+}
+
+#[test]
+fn an_app_that_catches_up_asks_for_no_higher_maximum() {
+    let units = Units::Partitions { source: 0, count: 12, most: 0 };
+    let input = |second| if second == 60 { 150.0 } else { 4.0 };
+    let run = App { max: 8, units, ..app(1, 6) }.run(170, input);
+    assert!(run.behind_until > 110 && !run.says("raise"), "{run:?}");
 }

@@ -190,9 +190,8 @@ pub trait Logic: Send {
         None
     }
 
-    /// For how long all of its requests have been in use, if it asks a service. With half of them,
-    /// half of the time counts.
-    fn requests_busy(&self, _now: Time) -> Option<Duration> {
+    /// The metrics about its service that are times, if it asks one.
+    fn service_times(&self, _now: Time) -> Option<[(&'static str, Duration); 3]> {
         None
     }
 

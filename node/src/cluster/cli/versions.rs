@@ -258,7 +258,7 @@ pub(super) fn consequences(preview: &ChangePreview) -> Lines {
         let SavedState { processor, partitions, .. } = saved;
         let what = match partitions {
             0 => format!("{} of state", bytes(saved.bytes)),
-            _ => format!("the positions of {} partitions", count(*partitions)),
+            _ => "its positions in the input".to_owned(),
         };
         text.push(format_args!("`{processor}` continues with {what}"));
     }

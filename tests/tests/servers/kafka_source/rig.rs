@@ -285,7 +285,12 @@ impl Task {
 
     /// How many offsets the task is behind the ends of its partitions.
     pub(crate) fn lag(&self) -> u64 {
-        self.reader.figures().iter().map(|figure| figure.value).sum()
+        self.reader
+            .figures()
+            .iter()
+            .filter(|it| it.name == "lag_records")
+            .map(|figure| figure.value)
+            .sum()
     }
 
     fn step(&mut self) -> Result<(), String> {

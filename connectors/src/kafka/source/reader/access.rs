@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use gear_core::api::Files;
 use gear_core::api::source::SourceContext;
-use gear_core::time::Time;
+use gear_core::time::{Duration, Time};
 
 use super::KafkaReader;
 use crate::faults::Faults;
@@ -27,7 +27,12 @@ pub(super) struct Access {
     /// When the next client is created, if the last one was given up.
     next_at: Option<Time>,
     denials: u32,
+    /// When the client last found no broker, unless records have come since, or that is long ago.
+    pub(super) unreachable_at: Option<Time>,
 }
+
+/// A client reports missing brokers more often than this. Nothing says that they are back.
+const UNREACHABLE_FOR: Duration = Duration::from_secs(25);
 
 impl Access {
     pub(super) const fn works(&mut self) {
@@ -79,6 +84,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
 
     /// Creates the next client if it is due. Returns when that is if it is not.
     pub(super) fn renew_client(&mut self, cx: &mut SourceContext<'_>) -> Option<Time> {
+        self.access.unreachable_at.take_if(|at| cx.now.since(*at) > UNREACHABLE_FOR);
         if self.access.next_at? > cx.now {
             return self.access.next_at;
         }

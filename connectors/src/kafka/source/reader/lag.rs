@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::api::source::{ConnectorFigure, LAG_RECORDS};
+use gear_core::api::source::{ConnectorFigure, LAG_RECORDS, UNAVAILABLE_PARTITIONS};
 
 use super::KafkaReader;
 use crate::faults::Faults;
@@ -53,6 +53,14 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             let of = partition.map_or_else(|| topic.to_owned(), |number| name(topic, number));
             ConnectorFigure { name: LAG_RECORDS.to_owned(), of, value }
         };
-        lags.into_iter().map(figure).collect()
+        let asks = |part: &&Part| match part.state {
+            State::Later(_) => false,
+            State::Asking(_) => !part.done,
+            State::Reading(_) => !part.done && self.access.unreachable_at.is_some(),
+        };
+        let value = self.parts.iter().filter(asks).count() as u64;
+        let name = UNAVAILABLE_PARTITIONS.to_owned();
+        let unavailable = (value > 0).then_some(ConnectorFigure { name, of: String::new(), value });
+        lags.into_iter().map(figure).chain(unavailable).collect()
     }
 }

@@ -361,6 +361,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
                 if batch.round == self.round {
                     if !batch.entries().is_empty() {
                         self.access.works();
+                        self.access.unreachable_at = None;
                     }
                     self.compare_topic_ids(batch.topic_ids());
                 }
@@ -441,6 +442,9 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
 
     /// Tells the user about a temporary problem, but not too often.
     fn trouble(&mut self, error: &KafkaError, now: Time) {
+        if matches!(error, KafkaError::Unreachable { .. }) {
+            self.access.unreachable_at = Some(now);
+        }
         let kind = discriminant(error);
         if self.told.is_none_or(|(told, at)| told != kind || now.since(at) >= NOTICE_EVERY) {
             self.told = Some((kind, now));

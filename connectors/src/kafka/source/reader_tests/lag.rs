@@ -3,7 +3,21 @@
 use super::*;
 
 fn lag<S: Shape>(task: &Task<S>) -> Vec<(String, u64)> {
-    task.reader.figures().into_iter().map(|figure| (figure.of, figure.value)).collect()
+    let lags = task.reader.figures().into_iter().filter(|it| it.name == "lag_records");
+    lags.map(|figure| (figure.of, figure.value)).collect()
+}
+
+#[test]
+fn partitions_are_unavailable_from_the_loss_of_the_brokers_until_records_come() {
+    let cluster = cluster(2, &[(0, 1, "a")]);
+    let mut task = Task::new(topic(), &cluster, 9);
+    for (is_down, expected) in [(false, None), (true, Some(2)), (false, None)] {
+        cluster.append("t", 0, ModelRecord::new("k", "b", 1));
+        cluster.set_down(is_down);
+        task.drain().unwrap();
+        let figure = task.reader.figures().into_iter().find(|it| it.name != "lag_records");
+        assert_eq!(figure.map(|it| it.value), expected);
+    }
 }
 
 #[test]

@@ -277,7 +277,13 @@ fn a_topic_that_was_read_to_its_end_and_emptied_is_gone_on_with() {
         }
         let mut task = Task::new(topic(), &cluster, 4);
         task.drain().unwrap();
-        let lag: u64 = task.reader.figures().iter().map(|it| it.value).sum();
+        let lag: u64 = task
+            .reader
+            .figures()
+            .iter()
+            .filter(|it| it.name == "lag_records")
+            .map(|it| it.value)
+            .sum();
         assert_eq!(lag, 0, "aborted: {aborted}");
         task.epoch();
         cluster.with("t", 0, |log| log.remove_before(log.end()));

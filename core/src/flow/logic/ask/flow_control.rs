@@ -13,6 +13,8 @@ use crate::time::{Duration, Time, seconds};
 const STALL_MIN: Duration = seconds(1);
 /// The answers for which an operator with a backlog takes one record.
 const ANSWERS_PER_RECORD: i64 = 2;
+/// The response time is a moving average of about this many records.
+const AVERAGED_RECORDS: u32 = 32;
 
 #[derive(Debug)]
 pub(super) struct FlowControl {
@@ -20,6 +22,8 @@ pub(super) struct FlowControl {
     timeout: Duration,
     /// The longest time that an answer has taken; none before the first one.
     slowest: Option<Duration>,
+    /// The mean time that records have taken lately, and their number.
+    response_time: (Duration, u32),
     /// When the service last answered, or was asked after it had nothing to do.
     progressed: Time,
     /// The answers for which no record was taken yet. A large batch makes this negative.
@@ -31,7 +35,8 @@ pub(super) struct FlowControl {
 impl FlowControl {
     pub(super) const fn new(at_once: usize, timeout: Duration) -> Self {
         let (progressed, busy) = (Time::ZERO, (Duration::ZERO, Time::ZERO));
-        Self { at_once, timeout, slowest: None, progressed, answers: 0, busy }
+        let response_time = (Duration::ZERO, 0);
+        Self { at_once, timeout, slowest: None, response_time, progressed, answers: 0, busy }
     }
 
     /// For how long requests have been under way, divided by the most that can be. `open` are now.
@@ -64,6 +69,24 @@ impl FlowControl {
         let most = i64::try_from(self.at_once).unwrap_or(i64::MAX).max(ANSWERS_PER_RECORD);
         self.answers = (self.answers + 1).min(most);
         (self.slowest, self.progressed) = (self.slowest.max(Some(took)), now);
+    }
+
+    /// A record has its result after this time, also if that is from the cache, or a dead letter.
+    pub(super) fn on_result(&mut self, took: Duration) {
+        let (mean, count) = (self.response_time.0, AVERAGED_RECORDS.min(self.response_time.1 + 1));
+        let mean = (mean * (count - 1) + took) / count;
+        self.response_time = (mean.max(Duration::from_micros(1)), count);
+    }
+
+    /// Zero before the first result.
+    pub(super) const fn response_time(&self) -> Duration {
+        self.response_time.0
+    }
+
+    /// For how long there has been no answer, if the service has stalled or `is_failing`; else zero.
+    pub(super) fn silence(&self, now: Time, is_failing: bool) -> Duration {
+        let is_silent = is_failing || now >= self.stalls_at();
+        if is_silent { now.since(self.progressed) } else { Duration::ZERO }
     }
 
     fn stalls_at(&self) -> Time {

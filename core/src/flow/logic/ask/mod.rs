@@ -214,8 +214,8 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         self.requests.saturated_until()
     }
 
-    fn requests_busy(&self, now: Time) -> Option<Duration> {
-        Some(self.requests.busy_until(now))
+    fn service_times(&self, now: Time) -> Option<[(&'static str, Duration); 3]> {
+        Some(self.requests.service_times(now))
     }
 
     fn start(&mut self, assignment: &Assignment, _: &mut Cx<'_>) -> Result<(), String> {

@@ -26,6 +26,7 @@ use crate::limits::{
     ASKED_BYTES_BEFORE_BARRIER_MAX, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN, SERVICE_SILENT_MAX,
     SERVICE_SILENT_MAX_AT_END,
 };
+use crate::metrics::{REQUESTS_BUSY, RESPONSE_TIME, SERVICE_SILENCE};
 use crate::request::{Blob, IoError, IoRequest, Question};
 use crate::time::{Duration, EventTime, Time};
 
@@ -137,6 +138,8 @@ pub(super) struct Requests<T: Record> {
     last_saved: u64,
     /// Those about which no request was sent yet.
     waiting: VecDeque<u64>,
+    /// True if some of these stand behind later ones.
+    is_reordered: bool,
     asked: BTreeMap<Token, Open>,
     /// Records with an answer, in the order of the answers; empty if the records keep their order.
     done: VecDeque<u64>,
@@ -181,6 +184,7 @@ impl<T: Record> Requests<T> {
             records: Table::new(groups.0, groups.1),
             last_saved: 0,
             waiting: VecDeque::new(),
+            is_reordered: false,
             asked: BTreeMap::new(),
             done: VecDeque::new(),
             floors: BTreeSet::new(),
@@ -232,9 +236,16 @@ impl<T: Record> Requests<T> {
         self.answers
     }
 
-    /// For how long requests have been under way, divided by the most that can be.
-    pub(super) fn busy_until(&self, now: Time) -> Duration {
-        self.flow.busy_until(now, self.asked.len())
+    /// What autoscaling has to know about the service, as metrics.
+    pub(super) fn service_times(&self, now: Time) -> [(&'static str, Duration); 3] {
+        let open = self.asked.len();
+        let is_failing = self.failed_in_a_row as usize >= open.clamp(2, FAILED_IN_A_ROW as usize);
+        let waits = open > 0 && !self.patience.is_zero();
+        [
+            (REQUESTS_BUSY, self.flow.busy_until(now, open)),
+            (RESPONSE_TIME, self.flow.response_time()),
+            (SERVICE_SILENCE, self.flow.silence(now, is_failing) * u32::from(waits)),
+        ]
     }
 
     /// Until when further records would only wait. If requests fail, only further records can show
@@ -330,6 +341,7 @@ impl<T: Record> Requests<T> {
         if let Some(answer) = self.remembered.find(&content, now)
             && !self.has_to_check(now)
         {
+            self.flow.on_result(Duration::ZERO);
             return self.finish(number, Ok(answer));
         }
         // A record that has given way has had its tries. If the service works, one more decides.
@@ -383,8 +395,13 @@ impl<T: Record> Requests<T> {
             Ok(answer) => {
                 let answer = Blob::from(answer);
                 self.flow.on_answer(now, now.since(open.asked_at), self.is_silent());
+                self.flow.on_result(now.since(open.asked_at));
                 if self.is_silent() {
                     self.works_since = now;
+                }
+                if core::mem::take(&mut self.is_reordered) {
+                    // Output and watermarks wait for the oldest records.
+                    self.waiting.make_contiguous().sort_unstable();
                 }
                 self.answers += 1;
                 self.failed_in_a_row = 0;
@@ -407,19 +424,27 @@ impl<T: Record> Requests<T> {
             return self.repeat(token, open, failures, at);
         }
         if !self.waits_for_service(&open, now) {
-            match self.gives_way(open.number) {
-                true => self.waiting.push_back(open.number),
-                false => self.finish(open.number, Err(reason)),
+            if self.gives_way(open.number) {
+                self.queue_again(open.number);
+            } else {
+                self.flow.on_result(now.since(open.asked_at));
+                self.finish(open.number, Err(reason));
             }
             return Answered::Done;
         }
         if open.is_put_off && !self.waiting.is_empty() {
             // The service may refuse only this record, and have an answer for another one.
-            self.waiting.push_back(open.number);
+            self.queue_again(open.number);
             return Answered::Done;
         }
         open.is_put_off = true;
         self.repeat(token, open, 0, now + QUESTION_BACKOFF_MAX)
+    }
+
+    /// Lets the records that wait try first, until the service has answered one.
+    fn queue_again(&mut self, number: u64) {
+        self.waiting.push_back(number);
+        self.is_reordered = true;
     }
 
     /// Asks again at this time. `failures` is how often the request has failed before.

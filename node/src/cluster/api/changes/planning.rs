@@ -49,7 +49,9 @@ pub(super) fn refused(refusal: &Refusal) -> Problem {
             return Problem::new(Code::Refused, format!("{what}: {whole}"));
         }
         Refusal::ScalesItself(..) => {
-            ": --executors gives it another range, or a fixed number".into()
+            ": --executors gives it another range, or a fixed number. To fix the tasks of one \
+             operator, update the app with the job's --parallelism-of"
+                .into()
         }
         Refusal::PartUnsupported => format!(": {whole}"),
         Refusal::Part(PartError::Others { .. }) => {

@@ -115,7 +115,7 @@ impl Plan {
             relay: random.pick(&[Relay::None, Relay::RoundRobin, Relay::Keyed]),
             fixed_sink: random.pick(&[None, None, Some(1), Some(5)]).filter(|_| shape != SlowSink),
             has_faults: random.permille(500),
-            requests: random.pick(&[4, 4, 25]),
+            requests: random.pick(&[4, 4, 25, 150]),
         }
     }
 
