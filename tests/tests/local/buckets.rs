@@ -126,3 +126,18 @@ fn the_metadata_service_is_asked_for_keys_unless_that_is_forbidden() {
     let _ = run("false").refused(&["no access keys", &url]);
     assert!(REQUESTS.load(Ordering::SeqCst) > 0);
 }
+
+#[test]
+fn a_job_whose_store_hangs_at_its_start_says_so_and_obeys_a_signal() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let room = gear_tests::process::Room::new(env!("CARGO_BIN_EXE_job_word_count"));
+    room.write("words", "a b");
+    let mut command = room.command(&["words", "--checkpoints", "s3://bucket/state"]);
+    command.env("AWS_ENDPOINT_URL", format!("http://{}", silent.local_addr().unwrap()));
+    command.envs(["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|it| (it, "key")));
+    command.env("HOME", room.path("")).env("AWS_ALLOW_HTTP", "true");
+    let mut job = room.start_command(command);
+    job.wait_for_err("reaches the checkpoint store s3://bucket/state");
+    job.interrupt();
+    assert_eq!(job.wait().code, Some(130));
+}

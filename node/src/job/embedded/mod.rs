@@ -12,6 +12,7 @@ mod lock;
 mod mailbox;
 mod master;
 mod signals;
+mod slow_start;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -272,6 +273,7 @@ pub(crate) fn run_with(
         check_new_output(job, &mut crate::job::drivers::files(&registry), None)?;
     }
     let lock = lock::StateLock::take(&folder, options.take_over)?;
+    let watch = options.checkpoints.as_deref().map(slow_start::SlowStartWatch::begin);
     let store = open_store(name, &folder, options)?;
     let objects = store.objects();
     // If its address is in use, the output of the earlier runs must still be there.
@@ -308,7 +310,9 @@ pub(crate) fn run_with(
         None => arguments.identity(name),
     };
     let mut plan = plan(job, identity, options, &mut files)?;
-    match earlier.next_or_added(job, &mut files, &mut plan)? {
+    let next = earlier.next_or_added(job, &mut files, &mut plan)?;
+    drop(watch);
+    match next {
         NextRun::Continue => {}
         NextRun::StartOver => start_over(&plan.identity, incarnation())?,
         NextRun::CloseThenStartOver => {

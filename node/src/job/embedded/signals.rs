@@ -15,7 +15,7 @@ use crate::job::drivers::erased;
 static STOP: AtomicBool = AtomicBool::new(false);
 
 /// The exit status of a program that Ctrl-C has ended, as shells show it: 128 + SIGINT.
-const INTERRUPTED: i32 = 130;
+pub(super) const INTERRUPTED: i32 = 130;
 
 /// True once a signal has asked the jobs of this process to stop.
 pub(super) fn want_stop() -> bool {
