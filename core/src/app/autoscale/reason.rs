@@ -102,6 +102,11 @@ impl Reason {
             (Self::CannotHelp(one), Self::CannotHelp(other)) => {
                 discriminant(one) == discriminant(other)
             }
+            // Others have got the room that was kept for them.
+            (
+                Self::LacksRoom { wanted, room, kept_for },
+                Self::LacksRoom { wanted: before, room: had, .. },
+            ) if kept_for.is_empty() => (wanted, room) == (before, had),
             _ => self == other,
         }
     }
