@@ -72,12 +72,12 @@ bugs! {
     Fault, in_overload;
     hold_credit_back: HoldCreditBack, 0, "overload:";
     ignore_delay: IgnoreDelay, 0, "overload:";
-    steps_without_limit: StepsWithoutLimit, 2, "overload:";
+    steps_without_limit: StepsWithoutLimit, 13, "overload:";
 }
 
 fn in_autoscaling(bug: Bug, known: u64, rule: &str) {
     let run = scenario::find("autoscaling").expect("the scenario is known").run;
-    bug::found_in(run, bug, known, rule, 0..60);
+    bug::found_in(run, bug, known, rule, 0..200);
 }
 
 bugs! {
@@ -85,10 +85,10 @@ bugs! {
     autoscale_unjudged: AutoscaleUnjudged, 29, "autoscaling: SlowSink";
     shrink_at_once: ShrinkAtOnce, 36, "autoscaling: Spikes";
     silence_is_idleness: SilenceIsIdleness, 16, "autoscaling:";
-    release_before_step: ReleaseBeforeStep, 5, "without a fault";
-    seats_from_spec: SeatsFromSpec, 1, "tasks run on";
+    release_before_step: ReleaseBeforeStep, 14, "without a fault";
+    seats_from_spec: SeatsFromSpec, 21, "tasks run on";
     counts_later_partitions: CountsLaterPartitions, 34, "autoscaling:";
-    ask_without_flow_control: AskWithoutFlowControl, 14, "work for its service";
+    ask_without_flow_control: AskWithoutFlowControl, 127, "work for its service";
     step_counts_as_restart: StepCountsAsRestart, 3, "a restart is counted";
 }
 

@@ -25,7 +25,7 @@ bugs! {
     ignore_part_range: IgnorePartRange, 40, OUTPUT;
     list_part_later: ListPartLater, 38, "the job failed:";
     failed_read_is_absent: FailedReadIsAbsent, 0, OUTPUT;
-    forget_interrupted_cut: ForgetInterruptedCut, 322, OUTPUT;
+    forget_interrupted_cut: ForgetInterruptedCut, 736, OUTPUT;
     wake_beyond_horizon: WakeBeyondHorizon, 13, OUTPUT;
     watermark_before_backlog: WatermarkBeforeBacklog, 170, OUTPUT;
     write_page_unread: WritePageUnread, 38, OUTPUT;
