@@ -106,10 +106,14 @@ test("a decision of the autoscaler stands above the app and in its charts, as te
     "GET autoscaling": { apps: [{ app: 12, min: 2, max: 16, wanted: 3, held: true, decisions }] },
     "GET apps/12/history": { ...answer("AppHistory"), at: [now - 100, now], executors: [2, 3] },
   });
-  await visit({ cluster, at: "#/apps/12" }, async (page) => {
+  await visit({ cluster, at: "#/apps/12/history" }, async (page) => {
     await page.locator("header.app").getByText("<b>x</b> is hot").waitFor();
     await page.locator("header.app").getByText("2 to 16, held").waitFor();
-    await page.locator(".charts").getByText("Executors").first().waitFor();
+    await page
+      .locator(".charts")
+      .getByText(/Executors/)
+      .first()
+      .waitFor();
     await page.locator(".marks").getByText("<b>x</b> is hot").waitFor();
   });
 });
