@@ -1,7 +1,7 @@
 //! Which input a task takes next, and when it takes none because it waits for a service.
 //!
-//! That is so if its own operator asks the service, or the next one. Both give way to a barrier that
-//! has waited too long: the operator holds more records, and its sender overdraws its windows.
+//! That is so if its own operator asks the service, or the next one. Both give way to a barrier
+//! that has waited too long: the operator holds more records, and its sender overdraws its windows.
 
 use super::Task;
 use super::input::Input;

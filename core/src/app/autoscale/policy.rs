@@ -239,7 +239,7 @@ impl Policy {
         (self.behind.len() >= WINDOW).then(|| self.when_behind::<F>())?
     }
 
-    /// An outage is no evidence for a step up, for one down, or against the last step.
+    /// An outage does not justify a step up or down, and says nothing against the last step.
     fn in_outage(&mut self, limit: Limit) -> Option<Reason> {
         let (last, samples) = self.outage;
         let samples = if self.now <= last + WINDOW { samples + 1 } else { 1 };

@@ -194,7 +194,7 @@ mod tests {
         outputs
     }
 
-    /// Emits records of 8 bytes into a lane while there is room, and returns the slot of each batch.
+    /// Emits records into a lane while there is room, and returns the slot of each batch.
     fn fill(outputs: &mut Outputs, lane: usize, most: usize) -> Vec<usize> {
         for _ in 0..most {
             if outputs.has_room() {

@@ -83,7 +83,7 @@ impl FlowControl {
         self.response_time.0
     }
 
-    /// For how long there has been no answer, if the service has stalled or `is_failing`; else zero.
+    /// The time since the last answer if the service has stalled or `is_failing`, else zero.
     pub(super) fn silence(&self, now: Time, is_failing: bool) -> Duration {
         let is_silent = is_failing || now >= self.stalls_at();
         if is_silent { now.since(self.progressed) } else { Duration::ZERO }
