@@ -70,7 +70,7 @@ pub(super) enum Reason {
     LacksRoom {
         wanted: u32,
         room: u32,
-        /// Who has a claim on the room that is free, in words; empty if there is none.
+        /// The app or drain that needs the free room, in words; empty if the cluster is just full.
         kept_for: String,
     },
     Starting {

@@ -32,7 +32,7 @@ impl SlowStartWatch {
                 notice(Level::Warning, &text);
             }
             while outlasts(SIGNAL_POLL) {
-                // No record has been read, so there is no last epoch to take.
+                // The job has not read a record yet, so it can end without a last epoch.
                 if signals::want_stop() {
                     std::process::exit(signals::INTERRUPTED);
                 }
