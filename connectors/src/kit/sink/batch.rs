@@ -134,7 +134,7 @@ impl<'a> DeliveryCommand<'a> {
     }
 }
 
-/// What the driver answers: a line for each warning, and then the id that a check has found.
+/// What the driver answers: a line for each warning, and then the id of the output.
 pub(crate) struct DeliveryReply {
     pub(crate) warnings: Vec<String>,
     pub(crate) output_id: Option<String>,

@@ -92,6 +92,7 @@ pub(crate) struct OpenBatches<F> {
     pub(crate) layout: Vec<u8>,
     /// See [`Writer::identify`](super::Writer::identify).
     output_id: Option<String>,
+    has_id_of_delivery: bool,
     is_restored: bool,
     pub(super) lineage_options: Option<LineageOptions>,
     lineage: Option<Lineage>,
@@ -132,6 +133,7 @@ impl<F: Faults> OpenBatches<F> {
             batching,
             layout,
             output_id: None,
+            has_id_of_delivery: false,
             is_restored: false,
             lineage_options: None,
             lineage: None,
@@ -480,6 +482,9 @@ impl<F: Faults> OpenBatches<F> {
             Err(error) if is_call => return Err(error.to_string()),
             Err(error) => return Err(describe(&error)),
         };
+        if is_call {
+            self.on_reply(DeliveryReply::decode(&answer), is_check, cx);
+        }
         match &mut self.delivery {
             _ if is_check => self.checking = None,
             Some(DeliveryState::Loading { body, segments }) if is_delivery => {
@@ -498,16 +503,18 @@ impl<F: Faults> OpenBatches<F> {
             }
             _ => self.on_segment_stored(token, part_of_memory(cx.io)),
         }
-        if is_call {
-            self.outage.end();
-            self.answered = Some(cx.now);
-            let DeliveryReply { warnings, output_id } = DeliveryReply::decode(&answer);
-            warnings.into_iter().for_each(|line| cx.io.warn(line));
-            if is_check {
-                self.output_id = output_id;
-            }
-        }
         Ok(Answered::Done)
+    }
+
+    /// The next delivery needs the id that this one has returned. A check can be answered later,
+    /// and must not put an older one back.
+    fn on_reply(&mut self, reply: DeliveryReply, is_check: bool, cx: &mut SinkContext<'_>) {
+        self.outage.end();
+        self.answered = Some(cx.now);
+        reply.warnings.into_iter().for_each(|line| cx.io.warn(line));
+        if is_check && !self.has_id_of_delivery || !is_check && reply.output_id.is_some() {
+            (self.output_id, self.has_id_of_delivery) = (reply.output_id, !is_check);
+        }
     }
 
     fn on_idle_check(

@@ -81,6 +81,15 @@ pub trait Writer: Send + Sync + 'static {
     /// thread for this, so it may also block or compute. Epochs do not wait for it.
     fn deliver(&self, batch: &Batch<'_>) -> impl Future<Output = Result<(), Failure>>;
 
+    /// Takes the place of [`Self::deliver`] if the batch changes what [`Self::identify`] returns.
+    #[doc(hidden)]
+    fn deliver_and_identify(
+        &self,
+        batch: &Batch<'_>,
+    ) -> impl Future<Output = Result<Option<String>, Failure>> {
+        async { self.deliver(batch).await.map(|()| None) }
+    }
+
     /// Makes sure that deliveries can succeed: the password is right, and the table exists. Each
     /// task calls it when it starts.
     fn check(&self) -> impl Future<Output = Result<(), Failure>> {
@@ -416,7 +425,7 @@ impl<W: Writer> Connection for Deliverer<W> {
         let command = DeliveryCommand::decode(&self.name, command)?;
         let called = crate::kit::call(self.timeout, async {
             if let Some(batch) = &command.batch(body) {
-                return self.writer.deliver(batch).await.map(|()| (None, None));
+                return self.writer.deliver_and_identify(batch).await.map(|id| (id, None));
             }
             let expected = match postcard::from_bytes(body) {
                 Ok(TableCheck::Idle(delivered)) => {

@@ -15,6 +15,8 @@ pub struct Reporter(Arc<Mutex<ReaderReports>>);
 #[derive(Debug, Default)]
 pub(super) struct ReaderReports {
     pub(super) gauges: BTreeMap<&'static str, u64>,
+    /// Metrics with a value for each of several things, such as tables.
+    pub(super) labelled: BTreeMap<&'static str, Vec<(String, u64)>>,
     pub(super) warnings: VecDeque<String>,
     pub(super) is_behind: bool,
 }
@@ -23,6 +25,12 @@ impl Reporter {
     /// Sets a metric. Its name is in snake case and ends with its unit.
     pub fn gauge(&self, name: &'static str, value: u64) {
         self.reports().gauges.insert(name, value);
+    }
+
+    /// Replaces all values of a metric that has one for each label.
+    #[doc(hidden)]
+    pub fn gauges(&self, name: &'static str, values: Vec<(String, u64)>) {
+        self.reports().labelled.insert(name, values);
     }
 
     /// Shows a warning in the job's log and among its notices.

@@ -302,9 +302,13 @@ impl<R: Reader> Source for KitReader<R> {
     fn figures(&self) -> Vec<ConnectorFigure> {
         let mut figures = Vec::new();
         for part in &self.parts {
-            for (name, value) in &part.reporter.reports().gauges {
-                let (name, of) = ((*name).to_owned(), part.name.clone());
-                figures.push(ConnectorFigure { name, of, value: *value });
+            let reports = part.reporter.reports();
+            let mut add = |name: &str, of: &str, value| {
+                figures.push(ConnectorFigure { name: name.into(), of: of.into(), value });
+            };
+            reports.gauges.iter().for_each(|(name, value)| add(name, &part.name, *value));
+            for (name, values) in &reports.labelled {
+                values.iter().for_each(|(of, value)| add(name, of, *value));
             }
         }
         figures

@@ -157,3 +157,39 @@ fn the_end_of_a_backlog_is_delivered_without_a_record_also_after_a_crash() {
     task.epoch(3, []);
     assert_eq!((table.roles(), said(task)), (vec![(None, true), (None, false)], String::new()));
 }
+
+/// Its id counts the deliveries.
+#[derive(Clone, Default)]
+struct Counting(Arc<Mutex<Vec<String>>>);
+
+impl Writer for Counting {
+    type In = u64;
+
+    fn place(&self) -> String {
+        String::new()
+    }
+
+    fn encode(&self, number: &u64, out: &mut Vec<u8>) -> Result<(), Refused> {
+        out.extend(number.to_le_bytes());
+        Ok(())
+    }
+
+    async fn deliver(&self, _: &Batch<'_>) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    async fn deliver_and_identify(&self, batch: &Batch<'_>) -> Result<Option<String>, Failure> {
+        let id = batch.output_id().unwrap_or_default();
+        self.0.lock().unwrap().push(id.into());
+        Ok(Some(format!("{id}+")))
+    }
+}
+
+#[test]
+fn a_batch_that_has_waited_gets_the_id_that_the_one_before_has_returned() {
+    let writer = Counting::default();
+    let mut task = Task::new(&sink(writer.clone()).batch_bytes(8));
+    task.call(|writer, cx| writer.open(&[], cx)).unwrap();
+    task.epoch(1, [1, 2, 3]);
+    assert_eq!(*writer.0.lock().unwrap(), ["", "+", "++"]);
+}
