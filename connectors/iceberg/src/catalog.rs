@@ -20,23 +20,33 @@ use super::{Login, Table};
 const LEVELS: &str = "\x1f";
 
 /// One table of a catalog, for one batch.
-pub(crate) struct Session<'a> {
+pub(crate) struct Session {
     client: Arc<CatalogClient>,
-    namespace: Vec<&'a str>,
-    name: &'a str,
+    namespace: Vec<String>,
+    name: String,
     url: Url,
     pub(crate) vendor: Option<Arc<CredentialVendor>>,
 }
 
-impl<'a> Session<'a> {
-    pub(crate) async fn open(table: &'a Table, has_worked: bool) -> Result<Self, Failure> {
-        let mut namespace = table.name.split('.').collect::<Vec<_>>();
-        let name = namespace.pop().filter(|_| !namespace.is_empty());
-        let name = name.ok_or_else(|| Failure::stop("name the table as `namespace.name`"))?;
-        let client = Arc::new(CatalogClient::open(&table.catalog, has_worked).await?);
-        let url = client.below(&["namespaces", &namespace.join(LEVELS), "tables", name])?;
+impl Session {
+    pub(crate) async fn open(table: &Table, has_worked: bool) -> Result<Self, Failure> {
+        let (namespace, name) = split(&table.name)?;
+        Self::of(Arc::new(CatalogClient::open(&table.catalog, has_worked).await?), namespace, name)
+    }
+
+    /// Several tables can share a client, and so a login.
+    pub(crate) fn beside(client: &Arc<CatalogClient>, table: &str) -> Result<Self, Failure> {
+        split(table).and_then(|(namespace, name)| Self::of(Arc::clone(client), namespace, name))
+    }
+
+    fn of(
+        client: Arc<CatalogClient>,
+        namespace: Vec<String>,
+        name: String,
+    ) -> Result<Self, Failure> {
+        let url = client.below(&["namespaces", &namespace.join(LEVELS), "tables", &name])?;
         let vendor = || Arc::new(CredentialVendor::new(Arc::clone(&client), url.clone()));
-        let vendor = table.catalog.vends.then(vendor);
+        let vendor = client.catalog.vends.then(vendor);
         Ok(Self { client, namespace, name, url, vendor })
     }
 
@@ -44,13 +54,13 @@ impl<'a> Session<'a> {
     /// be faster.
     pub(crate) async fn create(&self, mut table: Value) -> Result<(), Failure> {
         let (client, catalog) = (&self.client, &self.client.catalog);
-        table["name"] = self.name.into();
+        table["name"] = self.name.as_str().into();
         // The protocol has this default, but S3 Tables demands the field.
         table["stage-create"] = false.into();
         if let Some(folder) = &catalog.location {
             let namespace = Vec::from_iter(self.namespace.iter().map(|it| escaped(it))).join(".");
             let folder = with_s3_scheme(folder.trim_end_matches('/'));
-            table["location"] = format!("{folder}/{namespace}/{}", escaped(self.name)).into();
+            table["location"] = format!("{folder}/{namespace}/{}", escaped(&self.name)).into();
         }
         let is_glue =
             matches!(&catalog.login, Some(Login::Sigv4 { service, .. }) if service == "glue");
@@ -102,8 +112,16 @@ impl<'a> Session<'a> {
     }
 }
 
+/// The levels of the namespace, and the name.
+fn split(table: &str) -> Result<(Vec<String>, String), Failure> {
+    let parts = table.rsplit_once('.');
+    let (namespace, name) =
+        parts.ok_or_else(|| Failure::stop("name the table as `namespace.name`"))?;
+    Ok((namespace.split('.').map(Into::into).collect(), name.into()))
+}
+
 /// A name as one part of a path, which means the same to each reader of URLs.
-fn escaped(name: &str) -> String {
+pub(crate) fn escaped(name: &str) -> String {
     let mut text = String::new();
     for sign in name.chars() {
         match sign {
@@ -115,7 +133,7 @@ fn escaped(name: &str) -> String {
     text
 }
 
-impl Transactions for Session<'_> {
+impl Transactions for Session {
     async fn find(&self) -> Result<Option<Metadata>, Failure> {
         match self.metadata("snapshots=refs").await {
             // Apache's catalog refuses this if an older snapshot has statistics.

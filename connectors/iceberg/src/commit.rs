@@ -13,6 +13,7 @@ use gear_connectors::internal::{BatchLink, REPAIR, Replacement};
 use gear_connectors::kit::Failure;
 use serde_json::{Value, json};
 
+use super::lineage::LastCommit;
 use super::manifest::{self, Listed};
 use super::metadata::{Branches, MAIN, Metadata, REPLACEMENT};
 use super::storage::Storage;
@@ -77,15 +78,23 @@ pub(crate) struct Mark {
     pub(crate) writer: String,
     pub(crate) batch: u64,
     pub(crate) link: Option<BatchLink>,
+    /// Counts the commits of a mirror's batch in one table. A table gets only some batches, so the
+    /// stamp of the link and this number are then the mark.
+    pub(crate) part: Option<u32>,
 }
 
 impl Mark {
+    pub(crate) const fn new(writer: String, batch: u64, link: Option<BatchLink>) -> Self {
+        Self { writer, batch, link, part: None }
+    }
+
     /// Such a commit repairs a table, so it must not depend on the table's files.
     pub(crate) fn removes_all_rows(&self) -> bool {
         self.replacement() == Some(Replacement::Begins)
     }
 
     const PREFIX: &str = "gear.";
+    const PART: &str = "gear.mirror.part";
 
     fn property(&self) -> String {
         format!("{}{}", Self::PREFIX, self.writer)
@@ -104,7 +113,11 @@ impl Mark {
 
     /// True if the table has the batch.
     pub(crate) fn is_in(&self, table: &Metadata) -> bool {
-        table.property::<u64>(&self.property()) >= Some(self.batch)
+        let Some(link) = self.link.filter(|_| self.part.is_some()) else {
+            return table.property::<u64>(&self.property()) >= Some(self.batch);
+        };
+        let last = LastCommit::of(table, link.previous).stamp;
+        (last, table.property(Self::PART)) >= (link.stamp, self.part)
     }
 
     pub(crate) fn replacement(&self) -> Option<Replacement> {
@@ -113,7 +126,10 @@ impl Mark {
 
     /// What the commit of the batch changes besides the rows.
     fn updates(&self, Attempt { table, id, sequence, .. }: &Attempt) -> Vec<Value> {
-        let mut properties = BTreeMap::from([(self.property(), self.batch.to_string())]);
+        let mut properties = BTreeMap::from([match self.part {
+            Some(part) => (Self::PART.to_owned(), part.to_string()),
+            None => (self.property(), self.batch.to_string()),
+        }]);
         properties.extend(self.link.map(|link| lineage::property(link, *id, *sequence)));
         let mut updates = vec![json!({"action": "set-properties", "updates": properties})];
         if self.replacement().is_some() && !table.branches.writes_replacement {
@@ -121,7 +137,7 @@ impl Mark {
             let all = table.properties.keys().filter(|it| it.starts_with(lineage::PREFIX));
             let others = Vec::from_iter(all.filter(|it| !properties.contains_key(*it)));
             let removal = json!({"action": "remove-properties", "removals": others});
-            updates.extend(others.first().map(|_| removal));
+            updates.extend(others.first().filter(|_| self.part.is_none()).map(|_| removal));
             let removal = json!({"action": "remove-snapshot-ref", "ref-name": REPLACEMENT});
             updates.extend(table.head(REPLACEMENT).map(|_| removal));
         }

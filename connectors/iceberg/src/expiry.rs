@@ -25,7 +25,7 @@ const SNAPSHOTS_MAX: usize = if cfg!(test) { 5 } else { 200 };
 const UNDELETED_MAX: usize = 100_000;
 const REQUESTS_AT_ONCE: usize = 8;
 /// With it, the catalog deletes its own old files.
-const DELETES_METADATA: &str = "write.metadata.delete-after-commit.enabled";
+pub(crate) const DELETES_METADATA: &str = "write.metadata.delete-after-commit.enabled";
 
 /// What an expiry has yet to delete. No snapshot of the table leads there any more, so after a
 /// failure only this does.

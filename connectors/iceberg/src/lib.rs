@@ -33,6 +33,7 @@ mod lineage;
 mod manifest;
 mod merge;
 mod metadata;
+mod mirror;
 mod moved_rows;
 mod narrow;
 mod partition;
@@ -58,6 +59,8 @@ use gear_connectors::kit::{self, KitSink, Writer};
 use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use mirror::{MirrorTarget, MirrorWriter};
 use target::Target;
 pub use writers::{TableWriter, UpsertWriter};
 

@@ -12,7 +12,7 @@ use super::metadata::Metadata;
 /// Begins the names of the properties of all lineages.
 pub(crate) const PREFIX: &str = "gear.lineage-";
 
-fn name(point: LineagePoint) -> String {
+pub(crate) fn name(point: LineagePoint) -> String {
     format!("gear.{}", point.name())
 }
 
@@ -25,7 +25,7 @@ pub(crate) fn property(link: BatchLink, snapshot: i64, sequence: i64) -> (String
 pub(crate) struct LastCommit {
     pub(crate) stamp: u64,
     /// Its id and its sequence number. A person who sets the property leaves them out.
-    snapshot: Option<(i64, i64)>,
+    pub(crate) snapshot: Option<(i64, i64)>,
     /// What the table has to have.
     expected: LineagePoint,
 }

@@ -31,9 +31,15 @@ pub(crate) struct Metadata {
     pub(crate) last_sequence_number: i64,
     pub(crate) last_updated_ms: i64,
     pub(crate) current_schema_id: i32,
-    schemas: Vec<Value>,
+    pub(crate) schemas: Vec<Value>,
+    #[serde(default)]
+    pub(crate) last_column_id: i32,
     pub(crate) default_spec_id: i32,
     partition_specs: Vec<Value>,
+    #[serde(default)]
+    sort_orders: Vec<Value>,
+    #[serde(default)]
+    default_sort_order_id: i32,
     #[serde(default)]
     pub(crate) properties: BTreeMap<String, String>,
     #[serde(default)]
@@ -107,6 +113,14 @@ impl Metadata {
     /// The fields of the partitions that new files get.
     pub(crate) fn spec(&self) -> &Value {
         self.spec_of(self.default_spec_id)
+    }
+
+    /// The ids of the columns by which new files are partitioned or sorted.
+    pub(crate) fn ordering_columns(&self) -> Vec<i64> {
+        let order = self.sort_orders.iter().find(|it| it["order-id"] == self.default_sort_order_id);
+        let lists = [self.spec()].into_iter().chain(order.map(|it| &it["fields"]));
+        let fields = lists.filter_map(Value::as_array).flatten();
+        fields.filter_map(|it| it["source-id"].as_i64()).collect()
     }
 
     pub(crate) fn spec_of(&self, id: i32) -> &Value {

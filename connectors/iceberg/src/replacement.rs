@@ -14,7 +14,7 @@ use super::storage::Storage;
 
 /// A table whose commits read and write these branches.
 pub(crate) struct BranchView<'a, T> {
-    catalog: &'a T,
+    pub(crate) catalog: &'a T,
     pub(crate) branches: Branches,
 }
 

@@ -44,6 +44,14 @@ pub(crate) fn damaged() -> Failure {
     Failure::stop(versioned::damaged("a staged row"))
 }
 
+/// Some entries of a batch, by their offsets.
+#[derive(Default)]
+pub(crate) struct EntrySelection {
+    pub(crate) all: Vec<usize>,
+    /// Those whose keys the table may have. Only they are searched for.
+    pub(crate) replacing: Vec<usize>,
+}
+
 /// Describes the entries of a batch. It is saved with them.
 pub(crate) struct Layout {
     pub(crate) typed: Typed,

@@ -15,7 +15,7 @@ use super::expiry::Garbage;
 use super::lineage::LastCommit;
 use super::metadata::{Metadata, REPLACEMENT};
 use super::replacement::BranchView;
-use super::staged::{self, Layout};
+use super::staged::{self, EntrySelection, Layout};
 use super::upsert::{self, Key, Listing};
 use super::{Table, append, expiry, narrow, schema};
 
@@ -37,6 +37,8 @@ pub(crate) struct Delivery<'a> {
     pub(crate) mark: &'a Mark,
     pub(crate) files: &'a Files,
     pub(crate) staged: &'a [u8],
+    /// Without one, all entries are for this table, and each can replace a row.
+    pub(crate) selection: Option<&'a EntrySelection>,
     /// See [`Batch::memory`].
     pub(crate) memory: Option<usize>,
 }
@@ -83,6 +85,10 @@ impl Target {
 
     pub(crate) fn layout(&self) -> Vec<u8> {
         Layout::encode(self.typed.as_ref().ok(), &self.table.key)
+    }
+
+    pub(crate) fn warn(&self, text: String) {
+        self.memory().warnings.push(text);
     }
 
     pub(crate) fn take_warnings(&self) -> Vec<String> {
@@ -132,7 +138,7 @@ impl Target {
         Ok(Some(table.table_uuid))
     }
 
-    async fn probe(&self, table: &Metadata) -> Result<(), Failure> {
+    pub(crate) async fn probe(&self, table: &Metadata) -> Result<(), Failure> {
         let folder = table.folder("metadata");
         let lack = table.storage.lacks_vended_keys(&folder).await?.then(|| {
             format!(
@@ -177,7 +183,7 @@ impl Target {
     }
 
     pub(crate) async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
-        let mark = Mark { writer: batch.writer(), batch: batch.number(), link: batch.link() };
+        let mark = Mark::new(batch.writer(), batch.number(), batch.link());
         let session = Session::open(&self.table, true).await?;
         let (layout, staged) = (batch.layout(), batch.bytes());
         let sealed = Sealed { mark: &mark, uuid: batch.output_id(), layout, staged };
@@ -202,7 +208,7 @@ impl Target {
         let narrow = narrow.map(|it| it.ok_or_else(staged::damaged)).transpose()?;
         let files = &Files::new(table, &typed).map_err(Failure::stop)?;
         let staged = narrow.as_deref().unwrap_or(staged);
-        let delivery = Delivery { table, mark, files, staged, memory };
+        let delivery = Delivery { table, mark, files, staged, selection: None, memory };
         let (view, name) =
             (BranchView::of(catalog, mark.link.unwrap_or_default()), &self.table.name);
         match &Key::fields(&typed, &layout.key).map_err(Failure::stop)?[..] {
@@ -237,7 +243,7 @@ impl Target {
         }
     }
 
-    async fn expire(&self, catalog: &impl Transactions) {
+    pub(crate) async fn expire(&self, catalog: &impl Transactions) {
         let Some(span) = self.table.history else { return };
         match &mut self.memory().expired {
             Some(at) if at.elapsed() < span / EXPIRIES_PER_SPAN => return,
@@ -258,7 +264,7 @@ impl Target {
         }
     }
 
-    async fn upsert(
+    pub(crate) async fn upsert(
         &self,
         catalog: &BranchView<'_, impl Transactions>,
         delivery: &Delivery<'_>,

@@ -133,10 +133,23 @@ pub(super) struct Sorted<'a> {
 impl<'a> Sorted<'a> {
     /// `None` if the entries are damaged.
     pub(super) fn new(key: &'a Key, staged: &'a [u8]) -> Option<Self> {
-        let (mut keys, mut slots, mut rest) = (Vec::new(), Vec::new(), staged);
-        while !rest.is_empty() {
-            let (entry, start) = (staged.len() - rest.len(), keys.len());
-            let (action, value) = staged::take(&mut rest)?;
+        let next = |entry: &usize| {
+            let mut rest = &staged[*entry..];
+            staged::take(&mut rest).map(|_| staged.len() - rest.len())
+        };
+        let entries = std::iter::successors(Some(0), next).take_while(|it| *it < staged.len());
+        Self::of(key, staged, entries)
+    }
+
+    /// The same for the entries at these offsets.
+    pub(super) fn of(
+        key: &'a Key,
+        staged: &'a [u8],
+        entries: impl Iterator<Item = usize>,
+    ) -> Option<Self> {
+        let (mut keys, mut slots) = (Vec::new(), Vec::new());
+        for entry in entries {
+            let (start, (action, value)) = (keys.len(), staged::take(&mut &staged[entry..])?);
             key.extract(action, value, &mut keys)?;
             let (prefix, key_end) = (key.prefix(&keys[start..]), keys.len().try_into().ok()?);
             slots.push(Slot { prefix, entry, key: start as u32, key_end });
@@ -148,11 +161,12 @@ impl<'a> Sorted<'a> {
         Some(Self { key, staged, keys, slots })
     }
 
-    /// Keeps only the last entry of each key.
+    /// Keeps only the last entry of each key. Without a key, all entries stay.
     pub(super) fn deduplicated(mut self) -> Self {
-        let keys = &self.keys;
-        self.slots
-            .dedup_by(|one, other| one.prefix == other.prefix && one.key(keys) == other.key(keys));
+        let (keys, has_key) = (&self.keys, !self.key.ids.is_empty());
+        self.slots.dedup_by(|one, other| {
+            has_key && one.prefix == other.prefix && one.key(keys) == other.key(keys)
+        });
         self.slots.shrink_to_fit();
         self
     }

@@ -14,7 +14,7 @@ mod plan;
 mod rolling;
 mod scan;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +29,7 @@ pub(crate) use self::key::Key;
 use self::key::{Filter, Sorted};
 pub(crate) use self::listing::Listing;
 use self::plan::{Edit, Fate, LiveFile};
+pub(crate) use self::rolling::MEMORY_MIN;
 use self::rolling::{RollingWriter, Sizes};
 use self::scan::Scan;
 use crate::commit::{Attempt, Mark, Transactions, commit};
@@ -45,15 +46,19 @@ const FILES_AT_ONCE: usize = 8;
 
 /// The seeded bugs that the tests have to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
+pub(crate) enum Bug {
     /// As with an index, rows are found only where the sink has put them.
     RememberPositions,
     CallAllAppend,
     SkipEmptyCommit,
+    /// A mirror gives a new column the field that has had its name.
+    ReuseField,
+    /// A mirror's mark has the batch, and not its part.
+    ForgetPart,
 }
 
 impl Bug {
-    fn is_seeded(self) -> bool {
+    pub(crate) fn is_seeded(self) -> bool {
         cfg_select! {
             test => tests::BUG.get() == Some(self),
             _ => false,
@@ -72,9 +77,17 @@ pub(crate) async fn upsert(
     key: &Key,
     listing: &mut Listing,
 ) -> Result<bool, Failure> {
-    let Delivery { table, mark, staged, .. } = *delivery;
-    let changes = Sorted::new(key, staged).ok_or_else(staged::damaged)?.deduplicated();
+    let Delivery { table, mark, staged, selection, .. } = *delivery;
+    let sorted = |entries: Option<&Vec<usize>>| {
+        let some = |it: &Vec<usize>| Sorted::of(key, staged, it.iter().copied());
+        let sorted = entries.map_or_else(|| Sorted::new(key, staged), some);
+        sorted.map(Sorted::deduplicated).ok_or_else(staged::damaged)
+    };
+    let mut changes = sorted(selection.map(|it| &it.all))?;
     let new = store_rows(delivery, &changes).await?;
+    if let Some(some) = selection.filter(|it| it.replacing.len() < it.all.len()) {
+        changes = sorted(Some(&some.replacing))?;
+    }
     let lookup =
         Lookup { delivery, key, changes, filter: OnceCell::new(), done: RefCell::default() };
     let propose = async |attempt: &Attempt| {
@@ -123,6 +136,7 @@ async fn check_history(
         )));
     }
     match mark.link {
+        _ if mark.removes_all_rows() => Ok(()),
         Some(link) => LastCommit::of(table, link.previous).check(catalog, table).await,
         None => mark.check_previous(table),
     }

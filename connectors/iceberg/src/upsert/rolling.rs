@@ -14,7 +14,7 @@ const FILE_BYTES: usize = if cfg!(test) { 2_000 } else { 48 * 1_024 * 1_024 };
 /// The most rows of a row group. A change reads the keys of its whole group.
 pub(super) const GROUP_ROWS: usize = if cfg!(test) { 7 } else { 1_024 * 1_024 };
 /// With less memory than this, files would get too many.
-const MEMORY_MIN: usize = 16 * 1_024 * 1_024;
+pub(crate) const MEMORY_MIN: usize = 16 * 1_024 * 1_024;
 
 /// The bytes of the rows of a row group, and of a file.
 #[derive(Clone, Copy)]

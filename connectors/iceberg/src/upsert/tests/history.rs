@@ -11,7 +11,7 @@ use crate::expiry::expire;
 /// The next batch of a job, which starts again for each.
 fn seal(lineage: &mut Lineage, is_backlog: bool) -> Mark {
     let link = Some(lineage.seal(WallTime(0), is_backlog));
-    Mark { writer: random().to_string(), batch: 1, link }
+    Mark::new(random().to_string(), 1, link)
 }
 
 fn send(lake: &Lake, mark: &Mark, changes: &[Change<Item>]) -> Result<(), String> {

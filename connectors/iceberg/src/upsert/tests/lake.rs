@@ -22,9 +22,9 @@ use crate::upsert::plan::Edit;
 use crate::upsert::{Key, Listing};
 use crate::{container, schema};
 
-pub(super) struct Lake {
+pub(crate) struct Lake {
     folder: tempfile::TempDir,
-    pub(super) table: RefCell<Value>,
+    pub(crate) table: RefCell<Value>,
 }
 
 fn avro<T: serde::de::DeserializeOwned>(path: &str) -> Vec<T> {
@@ -38,28 +38,34 @@ fn rows(entry: &Entry) -> impl Iterator<Item = Row> + use<> {
 
 impl Lake {
     /// The table that a sink would create.
-    pub(super) fn new(target: &Target) -> Self {
-        // The sink syncs each file, which takes most of the time on a disk.
-        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    pub(crate) fn new(target: &Target) -> Self {
         let typed = target.typed.as_ref().unwrap();
         let key = Key::fields(typed, &target.table.key).unwrap();
-        let mut request = schema::of(typed, &target.table.partitions, &key).unwrap();
+        Self::created(schema::of(typed, &target.table.partitions, &key).unwrap())
+    }
+
+    pub(crate) fn created(mut request: Value) -> Self {
+        // The sink syncs each file, which takes most of the time on a disk.
+        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        fs::create_dir(folder.path().join("metadata")).unwrap();
         let mut schema = request["schema"].take();
         schema["schema-id"] = json!(0);
         let table = json!({
             "format-version": 2, "table-uuid": "u", "location": folder.path(), "last-updated-ms": 1,
+            "last-column-id": schema["fields"].as_array().unwrap().len(),
+            "properties": request["properties"],
             "current-schema-id": 0, "schemas": [schema], "snapshots": [],
             "default-spec-id": 0, "partition-specs": [request["partition-spec"]],
         });
         Self { folder, table: table.into() }
     }
 
-    pub(super) fn metadata(&self) -> Metadata {
+    pub(crate) fn metadata(&self) -> Metadata {
         Metadata::deserialize(&*self.table.borrow()).unwrap()
     }
 
     /// Gives the table another schema, by a change of its columns.
-    pub(super) fn alter(&self, change: impl FnOnce(&mut Vec<Value>)) {
+    pub(crate) fn alter(&self, change: impl FnOnce(&mut Vec<Value>)) {
         let (mut schema, id) =
             (self.metadata().schema().clone(), self.metadata().current_schema_id + 1);
         let mut table = self.table.borrow_mut();
@@ -69,7 +75,7 @@ impl Lake {
     }
 
     /// Gives new files a partition by this transform of the column with this id.
-    pub(super) fn repartition(&self, column: i32, transform: &str) {
+    pub(crate) fn repartition(&self, column: i32, transform: &str) {
         let (id, mut table) = (self.metadata().default_spec_id + 1, self.table.borrow_mut());
         let field = json!({
             "source-id": column, "field-id": 1010 + id, "name": "p", "transform": transform,
@@ -79,22 +85,22 @@ impl Lake {
         table["default-spec-id"] = json!(id);
     }
 
-    pub(super) fn head(&self) -> i64 {
+    pub(crate) fn head(&self) -> i64 {
         self.metadata().present().unwrap().snapshot_id
     }
 
     /// Makes a tag, or rolls a branch back.
-    pub(super) fn set_ref(&self, name: &str, id: i64) {
+    pub(crate) fn set_ref(&self, name: &str, id: i64) {
         let update = json!({"action": "set-snapshot-ref", "ref-name": name, "snapshot-id": id});
         apply(&update, &mut self.table.borrow_mut());
     }
 
-    pub(super) fn manifests(&self) -> Vec<Listed> {
+    pub(crate) fn manifests(&self) -> Vec<Listed> {
         self.metadata().present().map(|it| avro(&it.manifest_list)).unwrap_or_default()
     }
 
     /// The live entries.
-    pub(super) fn entries(&self) -> Vec<Entry> {
+    pub(crate) fn entries(&self) -> Vec<Entry> {
         let mut all = Vec::new();
         for listed in self.manifests() {
             for mut entry in avro::<Entry>(&listed.manifest_path) {
@@ -107,7 +113,7 @@ impl Lake {
     }
 
     /// The live rows, by their files and positions.
-    pub(super) fn scan(&self) -> BTreeMap<(String, i64), Row> {
+    pub(crate) fn scan(&self) -> BTreeMap<(String, i64), Row> {
         let (mut entries, mut live) = (self.entries(), BTreeMap::new());
         entries.sort_by_key(|it| (it.sequence_number, it.data_file.content));
         for entry in &entries {
@@ -130,14 +136,14 @@ impl Lake {
     }
 
     /// The live rows as sorted texts.
-    pub(super) fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Vec<String> {
         let mut lines: Vec<_> = self.scan().values().map(Row::to_string).collect();
         lines.sort();
         lines
     }
 
     /// Stores a file of another program, which has no bounds in its manifest.
-    pub(super) fn store<T: Serialize + Deserialize<'static>>(
+    pub(crate) fn store<T: Serialize + Deserialize<'static>>(
         &self,
         ids: &[i32],
         rows: &[T],
@@ -153,7 +159,7 @@ impl Lake {
     }
 
     /// A commit of another program.
-    pub(super) fn edit(
+    pub(crate) fn edit(
         &self,
         operation: &'static str,
         added: ContentFile,
@@ -176,7 +182,7 @@ impl Lake {
 }
 
 /// Nothing here waits for anything outside, so it needs no runtime.
-pub(super) fn wait<T>(future: impl Future<Output = T>) -> T {
+pub(crate) fn wait<T>(future: impl Future<Output = T>) -> T {
     let mut future = Box::pin(future);
     std::iter::repeat_with(|| future.as_mut().now_or_never()).flatten().next().unwrap()
 }
@@ -199,6 +205,7 @@ impl Transactions for Lake {
         let holds = |it: &Value| {
             let branch = it["ref"].as_str().map(|name| &table["refs"][name]);
             branch.is_none_or(|branch| branch["snapshot-id"] == it["snapshot-id"])
+                && it.get("current-schema-id").is_none_or(|id| *id == table["current-schema-id"])
         };
         if !all(&change["requirements"]).iter().all(holds) {
             return Ok(false);
@@ -215,6 +222,15 @@ fn apply(update: &Value, table: &mut Value) {
         "add-snapshot" => {
             snapshots.push(snapshot.clone());
             table["last-sequence-number"] = snapshot["sequence-number"].clone();
+        }
+        "add-schema" => {
+            table["schemas"].as_array_mut().unwrap().push(update["schema"].clone());
+            table["last-column-id"] = update["last-column-id"].clone();
+        }
+        "set-current-schema" => {
+            let added = table["schemas"].as_array().unwrap().last().unwrap();
+            let schema = if update["schema-id"] == -1 { added } else { update };
+            table["current-schema-id"] = schema["schema-id"].clone();
         }
         "remove-snapshots" => snapshots.retain(|it| it["snapshot-id"] != update["snapshot-ids"][0]),
         "set-snapshot-ref" => table["refs"][name] = json!({"snapshot-id": update["snapshot-id"]}),

@@ -2,7 +2,7 @@
 
 mod expiry;
 mod history;
-mod lake;
+pub(crate) mod lake;
 mod partitions;
 mod seeded;
 
@@ -25,7 +25,7 @@ use crate::target::{Sealed, Target};
 use crate::tests::is_full;
 use crate::{Table, UpsertWriter, rest};
 
-thread_local!(pub(super) static BUG: Cell<Option<Bug>> = const { Cell::new(None) });
+thread_local!(pub(crate) static BUG: Cell<Option<Bug>> = const { Cell::new(None) });
 
 #[derive(Clone, Debug, Serialize, Deserialize, Record)]
 struct Item {
@@ -74,7 +74,7 @@ async fn deliver_as<T: Record>(
     writer: &UpsertWriter<T>,
     records: &[T::View<'_>],
 ) -> Result<(), Failure> {
-    let mark = &Mark { writer: start.into(), batch: 1, link: None };
+    let mark = &Mark::new(start.into(), 1, None);
     let (layout, staged) = (&writer.layout(), &stage(writer, records));
     target.deliver_to(catalog, Sealed { mark, uuid: Some("u"), layout, staged }, None).await
 }
@@ -127,7 +127,7 @@ fn a_batch_that_a_release_has_staged_is_delivered() {
     let read = |part| std::fs::read(format!("{folder}/upserts.{part}")).unwrap();
     let (writer, lake) = (items(), Lake::new(&items().target));
     deliver(&lake, &writer, &inserts(1..4, "old"));
-    let mark = &Mark { writer: "released".into(), batch: 1, link: None };
+    let mark = &Mark::new("released".into(), 1, None);
     let sealed = Sealed { mark, uuid: Some("u"), layout: &read("layout"), staged: &read("batch") };
     wait(writer.target.deliver_to(&lake, sealed, None)).unwrap();
     assert_eq!(
@@ -257,8 +257,7 @@ fn rows_keep_their_values_when_columns_are_renamed_widened_moved_dropped_and_add
 
     // A batch of the old version still waits when a column is dropped.
     lake.alter(|columns| _ = columns.split_off(4));
-    let (mark, staged) =
-        (&Mark { writer: "old".into(), batch: 1, link: None }, &stage(&old, &[wide(2)]));
+    let (mark, staged) = (&Mark::new("old".into(), 1, None), &stage(&old, &[wide(2)]));
     let sealed = Sealed { mark, uuid: None, layout: &old.layout(), staged };
     wait(new.target.deliver_to(&lake, sealed, None)).unwrap();
     assert_eq!(lake.lines()[0], "{gone: 5, key: 2, price: -1.50, size: 0.5}");
