@@ -38,9 +38,9 @@ use std::sync::{Arc, Mutex};
 
 pub use gear_connectors::formats::debezium::Change;
 pub use sink::TableWriter;
-#[doc(hidden)]
-pub use source::decode_anything;
 pub use source::{Changes, Position};
+#[doc(hidden)]
+pub use source::{MirrorReader, MirrorSource, decode_anything};
 
 /// The database at a URL such as `postgres://user@host:5432/name`. Nothing is sent until the job
 /// starts.

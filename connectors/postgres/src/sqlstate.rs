@@ -23,3 +23,9 @@ pub(crate) const OBJECT_IN_USE: &str = "55006";
 pub(crate) const LOCK_NOT_AVAILABLE: &str = "55P03";
 pub(crate) const INTERVENTION_CLASS: &str = "57";
 pub(crate) const RAISE_EXCEPTION: &str = "P0001";
+/// A name that is not there, a missing right, or wrong syntax.
+pub(crate) const ACCESS_CLASS: &str = "42";
+pub(crate) const INVALID_SCHEMA_NAME: &str = "3F000";
+/// Such as a lookup of something that has just been dropped.
+pub(crate) const INTERNAL_CLASS: &str = "XX";
+pub(crate) const NOT_IN_ENCODING: &str = "22021";

@@ -52,13 +52,22 @@ impl Table {
     /// Finds a table by its exact name, or by `schema.name`. The server compares the names, so none
     /// needs quotes.
     pub(crate) async fn find(connection: &mut PgConnection, name: &str) -> Result<Self> {
-        let sql = format!("SELECT c.oid, nspname, relname, relkind {}", named(name));
-        let Some([oid, schema, own, kind]) = connection.row(&sql).await? else {
+        let Some(table) = Self::find_by(connection, &named(name)).await? else {
             return stop(format_args!(
                 "the table `{name}` does not exist; create it, or write its name with its schema \
                  and its capitals, and without quotes"
             ));
         };
+        Ok(table)
+    }
+
+    /// `lookup` is the end of a query, as that of [`named`].
+    pub(crate) async fn find_by(
+        connection: &mut PgConnection,
+        lookup: &str,
+    ) -> Result<Option<Self>> {
+        let sql = format!("SELECT c.oid, nspname, relname, relkind {lookup}");
+        let Some([oid, schema, own, kind]) = connection.row(&sql).await? else { return Ok(None) };
         let (oid, schema) = (number(&oid)?, escape_identifier(&schema));
         let sql = format!("{schema}.{}", escape_identifier(&own));
         let is_partitioned = kind == "p";
@@ -94,7 +103,7 @@ impl Table {
                 has_spellings,
             });
         }
-        Ok(table)
+        Ok(Some(table))
     }
 
     /// Another table in its schema, as it stands in SQL.

@@ -13,6 +13,8 @@ use crate::error::{Result, stop};
 
 /// From this version on, `REPLICA IDENTITY FULL` includes generated columns.
 const VERSION_WITH_GENERATED: u32 = 180_000;
+const NEEDS_LOGICAL: &str = "ALTER SYSTEM SET wal_level = logical /* and restart the server. On \
+    RDS, set rds.logical_replication to 1 in the parameter group instead */";
 const OWN_PUBLICATION: &str = "give the job the name of a new publication, and start it again";
 
 /// Looks at one database.
@@ -22,9 +24,38 @@ pub(super) struct SetupAdviser<'a> {
     pub(super) version: u32,
 }
 
+/// Stops with these statements, if there are any.
+pub(super) fn demand(missing: &[String]) -> Result<()> {
+    match missing {
+        [] => Ok(()),
+        _ => stop(format_args!("the database is not ready; run: {};", missing.join("; "))),
+    }
+}
+
 impl SetupAdviser<'_> {
+    /// What the server needs, whatever the tables.
+    pub(super) async fn basics(&mut self) -> Result<Vec<String>> {
+        let sql = "SELECT 1 WHERE current_setting('wal_level') <> 'logical'";
+        let level = self.connection.query(sql).await?.first().map(|_| NEEDS_LOGICAL.to_owned());
+        let create = || format!("CREATE PUBLICATION {}", escape_identifier(&self.publication.name));
+        Ok(level.into_iter().chain((!self.publication.exists).then(create)).collect())
+    }
+
     /// What a table still needs, in an order in which each step is harmless.
     pub(super) async fn statements(&mut self, published: &PublishedTable) -> Result<Vec<String>> {
+        let mut statements = self.publishing(published).await?;
+        let sql = format!(
+            "SELECT {} || quote_ident(current_user) \
+             WHERE NOT has_any_column_privilege({}, 'SELECT')",
+            escape_literal(&format!("GRANT SELECT ON {} TO ", published.table.sql)),
+            published.table.oid
+        );
+        statements.extend(self.connection.query(&sql).await?.into_iter().flatten());
+        Ok(statements)
+    }
+
+    /// The same without the right to read it.
+    pub(super) async fn publishing(&mut self, published: &PublishedTable) -> Result<Vec<String>> {
         let PublishedTable { table, catalog, membership, .. } = published;
         let (publication, name) = (self.publication, &table.sql);
         let (quoted, is_member) = (escape_identifier(&publication.name), !membership.is_empty());
@@ -63,13 +94,6 @@ impl SetupAdviser<'_> {
             // Without `ONLY`, children would join that have no replica identity.
             statements.push(format!("ALTER PUBLICATION {quoted} ADD TABLE ONLY {name}{shared}"));
         }
-        let sql = format!(
-            "SELECT {} || quote_ident(current_user) \
-             WHERE NOT has_any_column_privilege({}, 'SELECT')",
-            escape_literal(&format!("GRANT SELECT ON {name} TO ")),
-            table.oid
-        );
-        statements.extend(self.connection.query(&sql).await?.into_iter().flatten());
         Ok(statements)
     }
 

@@ -8,7 +8,7 @@ use super::columns::SentColumn;
 use super::definition::{HeapTable, PgAttribute, TableDefinition, UnseenChange};
 use crate::connection::{PgConnection, columns};
 use crate::error::{Result, unexpected};
-use crate::table::{key_index, named, number};
+use crate::table::{key_index, number};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct TableCatalog {
@@ -21,6 +21,8 @@ pub(super) struct TableCatalog {
     pub(super) uniques: Vec<(Vec<i16>, bool)>,
     /// The names of the generated columns, each with true if it is stored.
     pub(super) generated: Vec<(String, bool)>,
+    /// A hash of the attributes of each column with a composite type, by its number.
+    pub(super) composites: BTreeMap<i16, i32>,
     /// The table and all below it by their ids: partitions, or the children of `INHERITS`.
     pub(super) members: BTreeMap<u32, MemberTable>,
 }
@@ -43,13 +45,17 @@ pub(super) struct MemberTable {
 }
 
 impl TableCatalog {
-    pub(super) async fn read(connection: &mut PgConnection, oid: u32, name: &str) -> Result<Self> {
+    /// `lookup` finds the table that has the job's name for it; see [`named`](crate::table::named).
+    pub(super) async fn read(
+        connection: &mut PgConnection,
+        oid: u32,
+        lookup: &str,
+    ) -> Result<Self> {
         // A migration that commits between the queries must not be seen by half.
         connection.query("BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ").await?;
         let sql = format!(
-            "SELECT (SELECT c.oid {} LIMIT 1), EXISTS (SELECT FROM pg_index \
-               WHERE indrelid = {oid} AND indisprimary AND NOT indimmediate)",
-            named(name)
+            "SELECT (SELECT c.oid {lookup} LIMIT 1), EXISTS (SELECT FROM pg_index \
+               WHERE indrelid = {oid} AND indisprimary AND NOT indimmediate)"
         );
         let [named, is_deferrable] = connection.row(&sql).await?.ok_or_else(unexpected)?;
         let mut catalog = Self {
@@ -65,29 +71,40 @@ impl TableCatalog {
         Ok(catalog)
     }
 
+    /// Only the partitions of a table say that older rows have the default of a column.
     async fn read_columns(&mut self, connection: &mut PgConnection) -> Result<()> {
+        let oid = self.whole.oid;
         let sql = format!(
-            "SELECT attname, atttypid, atttypmod, attnum, attisdropped, attgenerated, \
-               attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]), a.xmin, atthasmissing, \
+            "WITH RECURSIVE below (id) AS (SELECT {oid}::oid UNION ALL \
+               SELECT inhrelid FROM pg_inherits JOIN below ON inhparent = id \
+               JOIN pg_class c ON c.oid = inhrelid AND relispartition) \
+             SELECT attname, atttypid, atttypmod, attnum, attisdropped, attgenerated, \
+               attnum = ANY ((indkey::int2[])[0:indnkeyatts - 1]), a.xmin, \
+               EXISTS (SELECT FROM below JOIN pg_attribute m ON m.attrelid = id \
+                 WHERE m.attname = a.attname AND m.atthasmissing), \
                hashtext(concat_ws(' ', attnotnull, atthasmissing, attstattarget, attstorage, \
                  attcompression, attidentity, attcollation, attacl, attoptions, adbin)), \
                (SELECT string_agg(hashtext(e.oid || ' ' || enumlabel)::text, ' ' ORDER BY e.oid) \
-                 FROM pg_enum e WHERE enumtypid IN (atttypid, typelem, typbasetype)) \
+                 FROM pg_enum e WHERE enumtypid IN (atttypid, typelem, typbasetype)), \
+               (SELECT hashtext(string_agg(m.atttypid::text, ' ' ORDER BY m.attnum)) \
+                 FROM pg_type r JOIN pg_attribute m ON m.attrelid = r.typrelid \
+                 WHERE r.oid IN (a.atttypid, t.typelem, t.typbasetype)) \
              FROM pg_attribute a LEFT JOIN pg_type t ON t.oid = atttypid \
              LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum \
              LEFT JOIN pg_index ON indexrelid = {} \
-             WHERE attrelid = {} AND attnum > 0 ORDER BY attnum",
-            key_index(self.whole.oid),
-            self.whole.oid
+             WHERE attrelid = {oid} AND attnum > 0 ORDER BY attnum",
+            key_index(oid)
         );
         for row in connection.query(&sql).await? {
-            let [name, type_oid, modifier, own, is_dropped, rest @ ..] = columns::<11>(row)?;
-            let [generated, is_key, xmin, has_missing, settings, labels] = rest;
+            let [name, type_oid, modifier, own, is_dropped, rest @ ..] = columns::<12>(row)?;
+            let [generated, is_key, xmin, has_missing, settings, labels, attributes] = rest;
             self.whole.last_number = number(&own)?;
             if is_dropped == "t" {
                 self.whole.last_dropped = self.whole.last_number;
                 continue;
             }
+            self.composites
+                .extend(attributes.parse::<i32>().map(|it| (self.whole.last_number, it)));
             self.generated
                 .extend((!generated.is_empty()).then(|| (name.clone(), generated == "s")));
             self.whole.columns.push(PgAttribute {
@@ -258,6 +275,8 @@ pub(super) async fn fingerprints(
              ARRAY(SELECT xmin FROM pg_attrdef WHERE adrelid = id), \
              ARRAY(SELECT xmin FROM pg_class WHERE relname = c.relname)) END, \
            (SELECT sum(hashtext(xmin::text)) FROM pg_enum), \
+           (SELECT sum(hashtext(m.xmin::text)) FROM pg_class r \
+             JOIN pg_attribute m ON attrelid = r.oid WHERE r.relkind = 'c'), \
            (SELECT md5(concat(xmin, \
                ARRAY(SELECT oid FROM pg_publication_rel WHERE prpubid = p.oid), \
                ARRAY(SELECT oid FROM pg_publication_namespace WHERE pnpubid = p.oid))) \

@@ -6,7 +6,6 @@ use std::sync::{Arc, OnceLock};
 
 use gear_core::api::Owned;
 
-use super::Changes;
 use super::catalog::lost_partition;
 use super::columns::SentColumn;
 use super::definition::{UnseenChange, new_column};
@@ -16,6 +15,7 @@ use super::pgoutput::{self, PgOutputMessage};
 use super::position::{Lsn, Position, PositionOrigin, TableSnapshot};
 use super::row::{MappedColumn, is_absent};
 use super::server::{BEGIN_AGAIN, SourceServer};
+use super::{Changes, MirroredType};
 use crate::Change;
 use crate::copy::TextRow;
 use crate::error::{Result, stop, unexpected};
@@ -79,7 +79,11 @@ impl Relation {
     }
 
     fn has_same_key(&self, old: &TextRow<'_>, new: &TextRow<'_>) -> bool {
-        if self.is_keyless { old == new } else { self.key_of(old).eq(self.key_of(new)) }
+        match self.is_keyless {
+            // A mirror has to tell the half of an update from an insert.
+            true => self.layout.is_some() || old == new,
+            false => self.key_of(old).eq(self.key_of(new)),
+        }
     }
 
     fn key_of<'a>(&self, values: &'a TextRow<'_>) -> impl Iterator<Item = &'a str> {
@@ -355,6 +359,15 @@ impl WalDecoder {
         if *old == new {
             return;
         }
+        // With a synchronous standby, the stream can have a migration before the catalog shows it.
+        let is_unknown = |it: &&SentColumn| {
+            let is_known = |known: &MirroredType<Out>| known.columns.get(&it.name) == Some(it);
+            !old.contains(it) && !wanted.mirrored.as_ref().is_none_or(is_known)
+        };
+        if let Some(SentColumn { name, .. }) = new.iter().find(is_unknown) {
+            let what = format!("has sent `{name}` in a form that its catalog does not have");
+            events.push(WalEvent::Unseen(relation.table, UnseenChange::Breaking(what)));
+        }
         // The catalog cannot tell a new column from one that was filled under another name.
         let may_be_renamed = old.iter().any(|was| now(was).is_none());
         let is_new = |it: &&SentColumn| may_be_renamed && old.iter().all(|was| was.name != it.name);
@@ -382,7 +395,8 @@ impl WalDecoder {
         let (commit, count, at) = (*commit, *count, *at);
         let is_new = |it: &Arc<Relation>| !self.is_before(&self.origin.tables[it.snapshot]);
         let Some(relation) = relation.filter(is_new) else { return Ok(()) };
-        if relation.layout.is_some() && !old.iter().chain(&new).all(|it| relation.has_key(it)) {
+        let needs_key = relation.layout.is_some() && !relation.is_keyless;
+        if needs_key && !old.iter().chain(&new).all(|it| relation.has_key(it)) {
             let what = UnseenChange::Breaking("has sent a change without its key".into());
             events.extend((!self.is_repeated()).then_some(WalEvent::Unseen(relation.table, what)));
             return Ok(());

@@ -34,7 +34,7 @@ pub(super) struct PgAttribute {
     pub(super) settings: i32,
     /// True if the rows that are older than the column have its first default.
     pub(super) has_missing: bool,
-    /// A hash of each label, if its type is an enum.
+    /// A hash of each label, if its type is an enum. For a composite type, one of all attributes.
     pub(super) labels: Vec<i32>,
 }
 
@@ -119,7 +119,10 @@ impl PgAttribute {
         } else if now.sent.type_oid == self.sent.type_oid
             && !self.labels.iter().all(|label| now.labels.contains(label))
         {
-            format!("has other values in `{name}`, because a label of its enum was renamed")
+            format!(
+                "has other values in `{name}`, because a label of its enum was renamed, or its \
+                 composite type was altered"
+            )
         } else if !is_rewritten || now.xmin == self.xmin {
             return None;
         } else if now.sent == self.sent && now.settings == self.settings {

@@ -14,6 +14,7 @@ mod definition;
 mod history;
 mod kept;
 mod keyless;
+mod mirror;
 mod pgoutput;
 mod position;
 mod publication;
@@ -25,11 +26,13 @@ mod snapshot_lock;
 mod stream;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 
 use gear_connectors::internal::avro::Typed;
+use gear_connectors::internal::mirror::MirrorRecord;
 use gear_connectors::internal::{Shape, fields_without_column};
 use gear_connectors::kit::{self, Failure, KitSource, Output, Reader, Reporter};
 use gear_core::api::Owned;
@@ -41,6 +44,7 @@ use super::{Change, Database};
 use columns::SentColumn;
 use history::StreamGap;
 use kept::{ResyncTurns, SlotState};
+pub use mirror::{MirrorReader, MirrorSource};
 pub use position::Position;
 use publication::{Publication, PublishedTable};
 use row::{ColumnValues, MappedColumn};
@@ -54,17 +58,30 @@ type DecodeFn<Out> =
 /// Finds fields of a type that have none of the columns which pass.
 type FieldSearchFn<Found> = fn(&dyn Fn(&str) -> bool) -> Found;
 
+/// The source of a job, or that of a mirror.
+trait ChangeReader<Out>: Reader<Position = Position, Out = Out> {}
+
+impl<R: Reader<Position = Position>> ChangeReader<R::Out> for R {}
+
+/// What stands for the job's type in a mirror.
+struct MirroredType<Out> {
+    /// The columns that the catalog had when the read began, by their exact names.
+    columns: BTreeMap<String, SentColumn>,
+    record: fn(MirrorRecord) -> Out,
+}
+
 /// A table that the job reads.
 struct SourceTable<Out> {
     name: String,
     decode: Box<DecodeFn<Out>>,
     /// See [`ColumnValues::misfit`].
-    misfit: fn(ColumnValues<'_>) -> Option<usize>,
+    misfit: Box<dyn Fn(ColumnValues<'_>) -> Option<usize> + Send + Sync>,
     /// A field that needs a column.
     lacking: FieldSearchFn<Option<&'static str>>,
     without_column: FieldSearchFn<Vec<&'static str>>,
     shape: Shape,
     has_aliases: bool,
+    mirrored: Option<MirroredType<Out>>,
     /// The warnings that still hold. A new connection does not repeat them.
     warned: Mutex<Vec<String>>,
     /// Says that kept rows do not fit the type.
@@ -76,7 +93,10 @@ struct SourceTable<Out> {
 impl<Out> SourceTable<Out> {
     /// The name under which the job's type takes one of these columns, if it does.
     fn field<'a>(&self, column: &'a str, columns: &[SentColumn]) -> Option<&'a str> {
-        columns::field(self.shape, column, columns)
+        match &self.mirrored {
+            Some(mirrored) => mirrored.columns.contains_key(column).then_some(column),
+            None => columns::field(self.shape, column, columns),
+        }
     }
 
     /// True if columns of these names fill one field, which may have aliases.
@@ -116,7 +136,7 @@ impl<Out: Owned> SourceTable<Out> {
         change: Change<ColumnValues<'_>>,
         at: i64,
         position: &mut Position,
-        out: &mut Output<Changes<Out>>,
+        out: &mut Output<impl ChangeReader<Out>>,
     ) -> Result<(), String> {
         let record = self.record(change, at, position)?;
         out.push(position.clone(), record).await;
@@ -127,7 +147,7 @@ impl<Out: Owned> SourceTable<Out> {
 /// For the fuzzer: decodes bytes as a message and as a line, and their values as several types.
 #[doc(hidden)]
 pub fn decode_anything(bytes: &[u8]) {
-    type Column<T> = std::collections::BTreeMap<String, T>;
+    type Column<T> = BTreeMap<String, T>;
     let mut values = str::from_utf8(bytes).map(|it| super::copy::values(it, 1)).unwrap_or_default();
     if let Some(pgoutput::PgOutputMessage::Row { old, new, .. }) = pgoutput::decode(bytes) {
         values.extend(old.into_iter().chain(new).flatten());
@@ -155,8 +175,8 @@ impl Database {
             label: None,
             released: Arc::default(),
             snapshot_lock: Arc::default(),
-            stream_gap: Mutex::default(),
-            is_gap_saved: AtomicBool::new(false),
+            stream_gap: Arc::default(),
+            is_gap_saved: Arc::default(),
             has_worked: AtomicBool::new(false),
             replaces_rows: AtomicBool::new(false),
         }
@@ -219,9 +239,9 @@ pub struct Changes<Out> {
     /// The place of the log up to which the server may forget; 0 if it is unknown.
     released: Arc<AtomicU64>,
     snapshot_lock: Arc<SnapshotLock>,
-    stream_gap: Mutex<Option<StreamGap>>,
+    stream_gap: Arc<Mutex<Option<StreamGap>>>,
     /// The last position that was released says that the slot is lost.
-    is_gap_saved: AtomicBool,
+    is_gap_saved: Arc<AtomicBool>,
     has_worked: AtomicBool,
     /// The rows of its snapshots replace those of copies.
     replaces_rows: AtomicBool,
@@ -250,7 +270,8 @@ impl<Out: Owned> Changes<Out> {
         self.tables.push(SourceTable {
             name,
             decode,
-            misfit: |row| row.misfit::<T>(),
+            misfit: Box::new(|row| row.misfit::<T>()),
+            mirrored: None,
             lacking: Typed::lacking::<T>,
             without_column: |is_found| fields_without_column::<T>(&[], is_found),
             shape: Shape::of::<T>(),
@@ -277,6 +298,18 @@ impl<Out: Owned> Changes<Out> {
     pub fn read_again(mut self, label: &str) -> Self {
         self.label = Some(label.to_owned());
         self
+    }
+
+    /// The same source with other tables, for one read of a mirror.
+    fn with_tables(&self, tables: Vec<SourceTable<Out>>) -> Self {
+        Self {
+            tables,
+            slot: self.slot.clone(),
+            released: Arc::clone(&self.released),
+            stream_gap: Arc::clone(&self.stream_gap),
+            is_gap_saved: Arc::clone(&self.is_gap_saved),
+            ..self.database.changes(&self.publication)
+        }
     }
 
     fn stream_gap(&self) -> MutexGuard<'_, Option<StreamGap>> {
@@ -380,7 +413,7 @@ impl<Out: Owned> Reader for Changes<Out> {
             let mut server =
                 SourceServer::open(self, &reporter, after.as_ref(), out.has_state()).await?;
             self.has_worked.store(true, Ordering::Relaxed);
-            let mut position = server.resume(after, out).await?;
+            let mut position = server.resume(after, out, kept::follow_tables).await?;
             kept::remove_obsolete_rows(&mut server, &mut position, out).await?;
             if server.compare_altered(&mut position.origin, &mut position.kept).await?
                 || before.is_some_and(|it| it != position.kept)

@@ -136,6 +136,14 @@ impl Position {
         self.key.take_if(|_| is_kept && snapshot + 1 == tables.len());
     }
 
+    /// A resync begins with these columns. The next change must not report them as a migration.
+    pub(super) fn note_columns(&mut self, table: &str, columns: Vec<SentColumn>) {
+        let is_outdated = |it: &TableSnapshot| it.name == table && it.columns != columns;
+        if let Some(index) = self.origin.tables.iter().position(is_outdated) {
+            Arc::make_mut(&mut self.origin).tables[index].columns = columns;
+        }
+    }
+
     /// The time for the next record, which the server has committed at `at`. Commits are not
     /// exactly in the order of their times, and a table in a join keeps the row with the later one.
     #[inline]

@@ -12,7 +12,7 @@ use super::position::Position;
 use super::server::BEGIN_AGAIN;
 use crate::connection::{PgConnection, columns};
 use crate::error::{Result, again, stop};
-use crate::table::{Column, Table};
+use crate::table::{Column, Table, named};
 
 /// The settings of a publication. One that does not exist yet has the defaults.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub(super) struct Publication {
     /// It has no table, so other settings cannot harm a subscriber.
     pub(super) is_empty: bool,
     /// The kinds of changes that it leaves out.
-    left_out: Vec<&'static str>,
+    pub(super) left_out: Vec<&'static str>,
     pub(super) is_via_root: bool,
     /// `publish_generated_columns`, since PostgreSQL 18.
     pub(super) sends_generated: bool,
@@ -67,17 +67,22 @@ impl Publication {
 pub(super) struct PublishedTable {
     /// It has only the columns that are sent.
     pub(super) table: Table,
+    /// The end of a query that finds it by its name.
+    pub(super) lookup: String,
     /// The condition for its rows.
     filter: String,
     /// See [`membership`]; empty if the publication lacks the table.
     pub(super) membership: String,
     /// The publication names it, so PostgreSQL refuses to make it unlogged.
     is_named: bool,
+    sends_truncate: bool,
     /// The columns that the publication's list leaves out.
     unlisted: Vec<String>,
     sends_generated: bool,
     /// The source keeps its rows.
     pub(super) is_kept: bool,
+    /// Its only copy has the key that it has itself.
+    pub(super) is_mirrored: bool,
     /// As of the reader's last look.
     pub(super) catalog: TableCatalog,
 }
@@ -89,7 +94,16 @@ impl PublishedTable {
         name: &str,
     ) -> Result<Self> {
         let table = Table::find(connection, name).await?;
-        let catalog = TableCatalog::read(connection, table.oid, name).await?;
+        Self::of(connection, publication, table, named(name)).await
+    }
+
+    pub(super) async fn of(
+        connection: &mut PgConnection,
+        publication: &Publication,
+        table: Table,
+        lookup: String,
+    ) -> Result<Self> {
+        let catalog = TableCatalog::read(connection, table.oid, &lookup).await?;
         let is_known =
             |column: &SentColumn| table.columns.iter().any(|it| SentColumn::from(it) == *column);
         if !catalog.columns().all(is_known) || catalog.columns().count() != table.columns.len() {
@@ -113,9 +127,12 @@ impl PublishedTable {
             unlisted: names.filter(|it| !listed.is_empty() && is_unlisted(it)).collect(),
             filter: listed.first().map_or("true", |[_, filter]| filter).to_owned(),
             is_named: !listed.is_empty(),
+            sends_truncate: !publication.left_out.contains(&"truncate"),
             membership: membership.unwrap_or_default(),
             sends_generated: publication.sends_generated,
             is_kept: false,
+            is_mirrored: false,
+            lookup,
             table,
             catalog,
         })
@@ -137,7 +154,7 @@ impl PublishedTable {
         Ok(())
     }
 
-    fn is_sent(&self, name: &str) -> bool {
+    pub(super) fn is_sent(&self, name: &str) -> bool {
         let generated = self.catalog.generated.iter().find(|it| it.0 == name);
         generated.is_none_or(|(_, is_stored)| *is_stored && self.sends_generated)
             && !self.unlisted.iter().any(|it| it == name)
@@ -195,7 +212,7 @@ impl PublishedTable {
             let columns = columns.collect::<Option<_>>().filter(|_| !has_key)?;
             Some(UniqueColumns { columns, is_deferrable: *is_deferrable })
         };
-        self.catalog.uniques.iter().filter_map(named).collect()
+        self.catalog.uniques.iter().filter(|_| !self.is_mirrored).filter_map(named).collect()
     }
 
     /// The end of a query for its rows.
@@ -206,7 +223,13 @@ impl PublishedTable {
 
     pub(super) fn definition<Out>(&self, wanted: &SourceTable<Out>) -> TableDefinition {
         let sent = self.sent();
-        self.catalog.definition(|name| self.is_sent(name) && wanted.field(name, &sent).is_some())
+        let is_read = |name: &str| self.is_sent(name) && wanted.field(name, &sent).is_some();
+        let mut definition = self.catalog.definition(is_read);
+        // A table that is not kept would stop its job, although most such changes do no harm.
+        for column in definition.columns.iter_mut().filter(|_| self.is_kept) {
+            column.labels.extend(self.catalog.composites.get(&column.number));
+        }
+        definition
     }
 
     /// True if two rows can have one unique value between two changes.
@@ -215,12 +238,14 @@ impl PublishedTable {
     }
 
     /// A load between `SET UNLOGGED` and `SET LOGGED` sends nothing, and leaves only a new file.
+    /// So does a `TRUNCATE` that is not published, which a mirror has to follow.
     pub(super) fn unlogged_load(
         &self,
         old: &TableDefinition,
         new: &TableDefinition,
     ) -> Option<UnseenChange> {
-        (!self.is_named && old.heap(old.oid) != new.heap(new.oid)).then(|| {
+        let may_be_silent = !self.is_named || self.is_mirrored && !self.sends_truncate;
+        (may_be_silent && old.heap(old.oid) != new.heap(new.oid)).then(|| {
             UnseenChange::Doubtful(
                 "was rewritten or truncated, or has been unlogged".into(),
                 "; the job gets no changes from the time in which a table is unlogged",

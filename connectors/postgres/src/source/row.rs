@@ -94,6 +94,16 @@ impl<'de> de::MapAccess<'de> for ColumnValues<'_> {
     }
 }
 
+/// The content of a `bytea`.
+pub(super) fn bytes_of(text: &str) -> Option<Vec<u8>> {
+    TypedValue { text: Some(text), type_oid: 0, dimension: 0 }.bytes()
+}
+
+/// The elements of an array.
+pub(super) fn elements_of(text: &str) -> Option<copy::TextRow<'_>> {
+    TypedValue { text: Some(text), type_oid: 0, dimension: 0 }.elements()
+}
+
 #[derive(Clone, Copy)]
 struct TypedValue<'a> {
     text: Option<&'a str>,

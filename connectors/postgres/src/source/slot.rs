@@ -86,6 +86,13 @@ pub(super) async fn find(
     }))
 }
 
+/// Whether a process streams from this slot, if it exists.
+pub(super) async fn is_active(connection: &mut PgConnection, name: &str) -> Result<Option<bool>> {
+    let name = escape_literal(name);
+    let sql = format!("SELECT active FROM pg_replication_slots WHERE slot_name = {name}");
+    Ok(connection.row(&sql).await?.map(|[it]| it == "t"))
+}
+
 /// Asked for changes that it has forgotten, the server would skip them without an error.
 pub(super) fn check(
     slot: Option<ReplicationSlot>,

@@ -17,7 +17,7 @@ use super::kept::{RowBuffers, RowKeeper};
 use super::position::{Lsn, Position};
 use super::row::ColumnValues;
 use super::server::{BEGIN_AGAIN, SourceServer};
-use super::{Changes, SourceTable};
+use super::{ChangeReader, Changes, SourceTable};
 use crate::Change;
 use crate::connection::{MessageReader, PgConnection, copy_data};
 use crate::error::{Error, Result, again, stop};
@@ -38,7 +38,7 @@ impl RowChange<'_> {
         &self,
         wanted: &SourceTable<Out>,
         position: &mut Position,
-        out: &mut Output<Changes<Out>>,
+        out: &mut Output<impl ChangeReader<Out>>,
     ) -> bool {
         let Self { relation, open, at, change, message, .. } = self;
         let before = std::mem::replace(&mut position.open, *open);
@@ -75,6 +75,8 @@ pub(super) enum StreamEnd {
     Cut(Lsn),
     /// When a table is stale, but not before this time.
     Stale(Instant),
+    /// Soon after this time.
+    After(Instant),
 }
 
 /// The changes behind a position.
@@ -135,7 +137,7 @@ impl WalStream {
         server: &mut SourceServer<'_, Out>,
         position: &mut Position,
         cut: Lsn,
-        out: &mut Output<Changes<Out>>,
+        out: &mut Output<impl ChangeReader<Out>>,
     ) -> Result<()> {
         let read = self.read(server, position, StreamEnd::Cut(cut), out).await;
         read.map_err(|error| Error::Other(error.failure(true)))
@@ -146,7 +148,7 @@ impl WalStream {
         server: &mut SourceServer<'_, Out>,
         position: &mut Position,
         until: StreamEnd,
-        out: &mut Output<Changes<Out>>,
+        out: &mut Output<impl ChangeReader<Out>>,
     ) -> Result<()> {
         self.decoder.origin = Arc::clone(&position.origin);
         let is_at_cut =
@@ -198,6 +200,7 @@ impl WalStream {
                 {
                     return Ok(());
                 }
+                StreamEnd::After(due) if Instant::now() >= due => return Ok(()),
                 _ => {}
             }
         }
@@ -209,7 +212,7 @@ impl WalStream {
         event: WalEvent<'_>,
         server: &SourceServer<'_, Out>,
         position: &mut Position,
-        out: &mut Output<Changes<Out>>,
+        out: &mut Output<impl ChangeReader<Out>>,
     ) -> Result<()> {
         let (changes, buffers) = (server.changes, &mut self.buffers);
         match event {
@@ -223,7 +226,10 @@ impl WalStream {
                 let wanted = &changes.tables[relation.table];
                 if let Some(layout) = relation.layout(changes, position) {
                     let mut keeper = RowKeeper { wanted, layout, position, out, buffers, at: *at };
-                    if keeper.is_adopting() {
+                    if keeper.ignores_key() {
+                        keeper.append(change, &relation.columns, *open).await;
+                        return Ok(());
+                    } else if keeper.is_adopting() {
                         keeper.adopt(change, *is_partial).await?;
                     }
                     keeper.apply(change, moved.as_deref(), *open, message).await?;
@@ -240,7 +246,12 @@ impl WalStream {
             }
             WalEvent::Truncated { table, at } => {
                 let wanted = &changes.tables[table];
-                if !position.kept.can_heal(&wanted.name) {
+                if let Some(mirrored) = &wanted.mirrored {
+                    if let Some(clear) = position.kept.truncate_mirrored(table) {
+                        out.push(position.clone(), (mirrored.record)(clear)).await;
+                    }
+                    return Ok(());
+                } else if !position.kept.can_heal(&wanted.name) {
                     return stop(format_args!(
                         "the table `{}` {TRUNCATED}; {BEGIN_AGAIN}",
                         wanted.name
@@ -272,7 +283,7 @@ fn expect_keys<Out: Owned>(
     changes: &Changes<Out>,
     events: &[WalEvent<'_>],
     position: &mut Position,
-    out: &Output<Changes<Out>>,
+    out: &Output<impl ChangeReader<Out>>,
 ) {
     out.expect_keys(|expect| {
         let mut key = Vec::new();

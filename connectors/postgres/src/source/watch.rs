@@ -10,6 +10,7 @@ use std::time::Duration;
 use gear_connectors::kit::Reporter;
 
 use super::catalog::{TableCatalog, fingerprints};
+use super::mirror::TableListing;
 use super::position::Lsn;
 use super::publication::{PublishedTable, changed_publication, membership};
 use super::server::BEGIN_AGAIN;
@@ -26,8 +27,8 @@ pub(super) struct CatalogWatch {
     pub(super) connection: PgConnection,
     pub(super) slot: String,
     pub(super) publication: String,
-    /// Each with the name that the job uses for it.
-    pub(super) tables: Vec<(String, PublishedTable)>,
+    pub(super) tables: Vec<PublishedTable>,
+    pub(super) listing: Option<Arc<TableListing>>,
     /// Set for a table whose catalog has changed. The reader judges that, and saves it.
     pub(super) is_altered: Arc<[AtomicBool]>,
     pub(super) ignores_schema_changes: bool,
@@ -47,9 +48,15 @@ impl CatalogWatch {
             let released = Lsn(self.released.load(Ordering::Relaxed));
             let slot = slot::check(slot, self.begun.max(released), BEGIN_AGAIN)?;
             self.reporter.gauge("wal_bytes", slot.kept_bytes);
-            let oids = self.tables.iter().map(|(_, published)| published.table.oid);
+            if let Some(listing) = &self.listing
+                && listing.has_changed(&mut self.connection).await?
+            {
+                // The read ends when it is next polled. Until then its snapshot has to give way.
+                self.tables.clear();
+            }
+            let oids = self.tables.iter().map(|published| published.table.oid);
             let present = fingerprints(&mut self.connection, &self.publication, oids).await?;
-            for ((name, published), is_altered) in self.tables.iter_mut().zip(&*self.is_altered) {
+            for (published, is_altered) in self.tables.iter_mut().zip(&*self.is_altered) {
                 let table = &published.table;
                 if present.get(&table.oid).is_some_and(|it| known.get(&table.oid) == Some(it)) {
                     continue;
@@ -71,7 +78,8 @@ impl CatalogWatch {
                     }
                     Some(_) => return changed_publication(&table.sql),
                 }
-                let now = TableCatalog::read(&mut self.connection, table.oid, name).await?;
+                let now =
+                    TableCatalog::read(&mut self.connection, table.oid, &published.lookup).await?;
                 is_altered.fetch_or(now != published.catalog, Ordering::Relaxed);
                 published.catalog = now;
             }

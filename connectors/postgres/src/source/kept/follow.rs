@@ -13,7 +13,7 @@ use crate::source::columns::SentColumn;
 use crate::source::position::{Lsn, Position};
 use crate::source::publication::PublishedTable;
 use crate::source::server::SourceServer;
-use crate::source::{Changes, SourceTable};
+use crate::source::{ChangeReader, SourceTable};
 
 fn numbered(published: &PublishedTable, columns: &[SentColumn]) -> Vec<KeptColumn> {
     let number = |it: &SentColumn| KeptColumn {
@@ -118,7 +118,7 @@ pub(crate) fn follow_tables<Out: Owned>(
     let is_unread = |table: &mut KeptTable| tables().all(|it| it.0.name != table.name);
     for table in Arc::make_mut(&mut kept.tables).extract_if(.., is_unread) {
         kept.resync.take_if(|it| it.table == table.id);
-        kept.adopting.retain(|id| *id != table.id);
+        kept.optional.adopting.retain(|id| *id != table.id);
         kept.has_orphans = true;
     }
     for (wanted, published) in tables() {
@@ -134,7 +134,7 @@ pub(crate) fn follow_tables<Out: Owned>(
             Arc::make_mut(&mut kept.tables).push(table);
             kept.tables.len() - 1
         });
-        kept.adopting.extend(has_passed_through.then_some(kept.ids));
+        kept.optional.adopting.extend(has_passed_through.then_some(kept.ids));
         let stale = match kept.is_adopting(index) {
             true => has_passed_through.then_some("has its rows kept from now on"),
             false => follow_table(position, index, published, end, has_consent),
@@ -188,7 +188,7 @@ fn follow_table(
 pub(crate) async fn remove_obsolete_rows<Out: Owned>(
     server: &mut SourceServer<'_, Out>,
     position: &mut Position,
-    out: &mut Output<Changes<Out>>,
+    out: &mut Output<impl ChangeReader<Out>>,
 ) -> Result<()> {
     let prefixes: Vec<_> = position.kept.tables.iter().map(KeptTable::prefix).collect();
     let mut next = position.kept.has_orphans.then_some(0);

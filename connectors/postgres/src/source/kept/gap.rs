@@ -10,6 +10,9 @@ impl KeptTables {
     /// A resync compares with the kept rows, so it cannot mend a copy that has other ones.
     fn remedy(&self) -> String {
         match (0..self.tables.len()).all(|index| self.is_adopting(index)) {
+            _ if self.is_mirror() => {
+                "to copy all tables again, start with `--fresh --replace-rows`".into()
+            }
             true => BEGIN_AGAIN.to_owned(),
             false => format!(
                 "{BEGIN_AGAIN}. Or, if its targets are as this state has left them: {CONSENT}"
@@ -46,8 +49,9 @@ impl KeptTables {
         label: Option<&str>,
     ) -> Result<Option<String>> {
         let Err(refusal) = slot::check(slot, lsn, &self.remedy()) else { return Ok(None) };
-        let has_consent = self.is_new_label(label);
         let can_heal = slot.is_none_or(|it| it.invalidation.is_some()) && keeps_all_tables;
+        // A mirror goes on behind its last key, so it gets through however often that happens.
+        let has_consent = self.is_new_label(label) || self.is_mirror() && can_heal;
         let why = slot.map_or("it is gone", |it| it.invalidation.unwrap_or("it is ahead"));
         match self.slot {
             SlotState::Intact | SlotState::Replaced if !has_consent && !can_heal => Err(refusal),

@@ -218,6 +218,30 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
         .await
     }
 
+    /// Marks and compares a row in one pass, for a mirror. That can be repeated, so the position
+    /// stays. False if the row is quarantined.
+    pub(super) async fn refresh(&mut self, sent: &[TextValue<'_>], line: &[u8]) -> Result<bool> {
+        let mut bytes = take(&mut self.buffers.read);
+        let (old, new) = (self.find_present(sent, &mut bytes).await?, self.layout.merge(sent, &[]));
+        match &old {
+            Some(old) if !self.differs(Some(old), &new) => {
+                self.write(true, old.status, &old.values);
+                self.out.advance(self.position.clone()).await;
+            }
+            _ => _ = self.put(old.as_ref(), &new, true, line, ChangeCause::Other).await,
+        }
+        drop(old);
+        self.buffers.read = bytes;
+        Ok(self.fits(&new))
+    }
+
+    /// Deletes the row that has this key in the state.
+    pub(super) async fn remove_entry(&mut self, key: Vec<u8>, bytes: &[u8]) -> Result<()> {
+        self.buffers.key = key;
+        self.remove(&self.layout.decode(bytes)?, None, ChangeCause::Other).await;
+        Ok(())
+    }
+
     /// Gives the job a row that a resync has read, if it differs.
     pub(super) async fn compare(
         &mut self,
@@ -283,7 +307,9 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
     ) -> Result<Option<KeptRow<'b>>> {
         self.layout.write_key(sent, &mut self.buffers.key);
         let is_kept = self.out.get_state(&self.buffers.key, bytes).await;
-        is_kept.then(|| self.layout.decode(bytes)).transpose()
+        let first = self.position.kept.first_generation(self.layout.table);
+        let row = is_kept.then(|| self.layout.decode(bytes)).transpose()?;
+        Ok(row.filter(|it| it.generation >= first))
     }
 
     async fn find_present<'b>(

@@ -10,6 +10,7 @@ mod follow;
 mod gap;
 mod keeper;
 mod layout;
+mod mirror;
 mod resync;
 #[cfg(test)]
 mod tests;
@@ -28,6 +29,8 @@ use super::position::{Lsn, PrimaryKey, append, appended};
 pub(super) use follow::{check_key, follow_tables, remove_obsolete_rows};
 pub(super) use keeper::{KeyChange, RowBuffers, RowKeeper};
 pub(super) use layout::KeptLayout;
+use mirror::MirroredTables;
+pub(super) use mirror::{CopyTurns, announce, follow_mirrored};
 pub(super) use resync::ResyncTurns;
 pub(super) use unique::UniqueColumns;
 
@@ -50,11 +53,26 @@ pub(super) struct KeptTables {
     pub(super) slot: SlotState,
     /// One table is read again at a time.
     resync: Option<ResyncProgress>,
+    #[serde(default, skip_serializing_if = "OptionalParts::is_empty")]
+    optional: OptionalParts,
+}
+
+/// The end of a position, which most lack.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct OptionalParts {
     /// The ids of tables whose rows have passed through so far. The job has rows of them that are
     /// not kept, until the marking of a resync has *adopted* these without a change.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(serialize_with = "append", deserialize_with = "appended")]
     adopting: Vec<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(serialize_with = "append", deserialize_with = "appended")]
+    mirror: Option<Arc<MirroredTables>>,
+}
+
+impl OptionalParts {
+    const fn is_empty(&self) -> bool {
+        self.adopting.is_empty() && self.mirror.is_none()
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,7 +162,7 @@ impl KeptTables {
 
     #[inline]
     fn is_adopting(&self, index: usize) -> bool {
-        self.adopting.contains(&self.tables[index].id)
+        self.optional.adopting.contains(&self.tables[index].id)
     }
 
     fn table_mut(self: &mut Arc<Self>, index: usize) -> &mut KeptTable {

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gear_connectors::kit::{Output, Reader};
+use gear_connectors::kit::{Output, Reader, Reporter};
 use gear_core::api::Owned;
 
 use super::{CONSENT, KeptTables, ResyncPhase, ResyncProgress, RowBuffers, RowKeeper, SlotState};
@@ -19,7 +19,7 @@ use crate::source::publication::PublishedTable;
 use crate::source::server::{SourceServer, WAITS_FOR_WRITERS};
 use crate::source::snapshot::SnapshotTransaction;
 use crate::source::stream::{StreamEnd, WalStream};
-use crate::source::{Changes, snapshot};
+use crate::source::{ChangeReader, snapshot};
 use crate::sqlstate::{CONFIGURATION_LIMIT_EXCEEDED, TOO_MANY_CONNECTIONS};
 
 /// For how long a turn reads, while the changes of all tables wait.
@@ -27,6 +27,8 @@ const TURN: Duration = Duration::from_secs(2);
 /// For how long they wait for open transactions or a lock. It doubles with each try that fails.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 const PATIENCE_MAX: Duration = Duration::from_secs(8);
+/// A mirror commits once a minute, and has no other way to copy a table.
+const MIRROR_PATIENCE_MAX: Duration = Duration::from_secs(60);
 /// While a standby makes a snapshot, the stream stays this far behind, so as not to pass its cut.
 const STANDBY_LAG: Duration = Duration::from_millis(500);
 /// After a try that has failed, the stream runs this many times as long as it has waited.
@@ -39,6 +41,7 @@ const TRIES_PER_WARNING: u32 = 24;
 pub(crate) struct ResyncTurns {
     /// The tries that have failed since the last turn.
     failures: u32,
+    is_mirror: bool,
     /// The present resync has begun with this version of the job, and with the present columns.
     has_begun_here: bool,
 }
@@ -63,8 +66,13 @@ impl KeptTables {
 }
 
 impl ResyncTurns {
+    pub(super) fn of_mirror() -> Self {
+        Self { is_mirror: true, ..Self::default() }
+    }
+
     fn patience(&self) -> Duration {
-        PATIENCE_MAX.min(PATIENCE_MIN * 2_u32.saturating_pow(self.failures))
+        let most = if self.is_mirror { MIRROR_PATIENCE_MAX } else { PATIENCE_MAX };
+        most.min(PATIENCE_MIN * 2_u32.saturating_pow(self.failures))
     }
 
     /// Counts a try that has failed. Returns the time until the next one, and whether to warn.
@@ -79,7 +87,7 @@ impl ResyncTurns {
         mut stream: WalStream,
         server: &mut SourceServer<'_, Out>,
         position: &mut Position,
-        out: &mut Output<Changes<Out>>,
+        out: &mut Output<impl ChangeReader<Out>>,
     ) -> Result<()> {
         let (mut turns, mut due) = (Self::default(), Instant::now());
         loop {
@@ -92,25 +100,59 @@ impl ResyncTurns {
                 stream.read(server, position, StreamEnd::Stale(due), out).await?;
                 continue;
             };
-            match turns.take(index, &mut stream, server, position, out).await {
-                Ok(()) => turns.failures = 0,
-                // The server may also have no free slot or connection.
-                Err(error)
-                    if error.is_of_lock()
-                        || error.is(&[TOO_MANY_CONNECTIONS, CONFIGURATION_LIMIT_EXCEEDED]) =>
-                {
-                    let (pause, warns) = turns.back_off();
-                    if warns {
-                        let (name, why) = (&position.kept.tables[index].name, error.failure(true));
-                        server
-                            .reporter
-                            .warn(format_args!("reading `{name}` again has to wait: {why}"));
-                    }
-                    due = Instant::now() + pause;
-                }
-                Err(error) => return Err(error),
-            }
+            let taken = turns.take(index, &mut stream, server, position, out).await;
+            let what = format!("reading `{}` again", position.kept.tables[index].name);
+            due = turns.next_try(taken, &what, &server.reporter)?;
         }
+    }
+
+    /// When the next turn can begin, after one with this result.
+    pub(super) fn next_try(
+        &mut self,
+        taken: Result<()>,
+        what: &str,
+        to: &Reporter,
+    ) -> Result<Instant> {
+        match taken {
+            Ok(()) => self.failures = 0,
+            // The server may also have no free slot or connection.
+            Err(error)
+                if error.is_of_lock()
+                    || error.is(&[TOO_MANY_CONNECTIONS, CONFIGURATION_LIMIT_EXCEEDED]) =>
+            {
+                let (pause, warns) = self.back_off();
+                if warns {
+                    to.warn(format_args!("{what} has to wait: {}", error.failure(true)));
+                }
+                return Ok(Instant::now() + pause);
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(Instant::now())
+    }
+
+    /// Takes a snapshot, and streams up to its cut. Also returns for how long the turn should read.
+    pub(super) async fn open<Out: Owned>(
+        &self,
+        stream: &mut WalStream,
+        server: &mut SourceServer<'_, Out>,
+        position: &mut Position,
+        out: &mut Output<impl ChangeReader<Out>>,
+    ) -> Result<(PgConnection, SnapshotTransaction, Duration)> {
+        let mut connection = server.replication().await?;
+        // A plan that sorts would do so for the whole rest of the table, in each turn.
+        let millis = self.patience().as_millis();
+        connection.query(&format!("SET lock_timeout = {millis}; SET enable_sort = off")).await?;
+        let began = Instant::now();
+        let snapshot = self.begin(&mut connection, stream, server, position, out).await?;
+        // Short turns between long waits would never get through a large table.
+        let length = match server.replayed().await? {
+            _ if self.is_mirror => began.elapsed().max(TURN),
+            Some(_) => began.elapsed().clamp(TURN, PATIENCE_MAX),
+            None => TURN,
+        };
+        stream.catch_up(server, position, snapshot.cut, out).await?;
+        Ok((connection, snapshot, length))
     }
 
     /// Waits for the snapshot of a turn. A standby can take any time, so it streams meanwhile.
@@ -120,7 +162,7 @@ impl ResyncTurns {
         stream: &mut WalStream,
         server: &mut SourceServer<'_, Out>,
         position: &mut Position,
-        out: &mut Output<Changes<Out>>,
+        out: &mut Output<impl ChangeReader<Out>>,
     ) -> Result<SnapshotTransaction> {
         let (reporter, mut streamed) = (server.reporter.clone(), Lsn(0));
         let mut begin = pin!(snapshot::begin(connection, &server.changes.snapshot_lock, &reporter));
@@ -142,23 +184,14 @@ impl ResyncTurns {
         stream: &mut WalStream,
         server: &mut SourceServer<'_, Out>,
         position: &mut Position,
-        out: &mut Output<Changes<Out>>,
+        out: &mut Output<impl ChangeReader<Out>>,
     ) -> Result<()> {
         let mut tables = server.changes.tables.iter().enumerate();
         let found = tables.find(|(_, it)| it.name == position.kept.tables[index].name);
         let (place, wanted) = found.expect("the job reads each kept table");
         let before = server.tables[place].catalog.clone();
-        let mut connection = server.replication().await?;
-        // A plan that sorts would do so for the whole rest of the table, in each turn.
-        let millis = self.patience().as_millis();
-        connection.query(&format!("SET lock_timeout = {millis}; SET enable_sort = off")).await?;
-        let began = Instant::now();
-        let SnapshotTransaction { cut, at, session: _session } =
-            self.begin(&mut connection, stream, server, position, out).await?;
-        // On a standby, short turns between long waits would never get through a large table.
-        let length =
-            server.replayed().await?.map_or(TURN, |_| began.elapsed().clamp(TURN, PATIENCE_MAX));
-        stream.catch_up(server, position, cut, out).await?;
+        let (mut connection, SnapshotTransaction { at, session: _session, .. }, length) =
+            self.open(stream, server, position, out).await?;
         if !server.lock(&mut connection, place, &before).await? {
             return server
                 .compare_altered(&mut position.origin, &mut position.kept)
@@ -169,11 +202,7 @@ impl ResyncTurns {
         if position.kept.resync.is_none() {
             position.kept.begin_resync(index);
             self.has_begun_here = true;
-            // The next change must not report the same migration once more.
-            let known = Arc::make_mut(&mut position.origin).tables.iter_mut();
-            known
-                .filter(|it| it.name == wanted.name)
-                .for_each(|it| it.columns = published.columns());
+            position.note_columns(&wanted.name, published.columns());
         }
         let (layout, buffers) = (&published.layout(wanted, position), &mut RowBuffers::default());
         let mut keeper = RowKeeper { wanted, layout, position, out, buffers, at };
@@ -195,7 +224,7 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
     }
 
     /// Marks or compares the next rows. False if the turn has ended before the table.
-    async fn read_rows(
+    pub(super) async fn read_rows(
         &mut self,
         connection: &mut PgConnection,
         published: &PublishedTable,
@@ -215,18 +244,29 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
                     expect(&key);
                 }
             });
-            for (line, row) in texts.iter().zip(&rows) {
-                let key = snapshot::key_of(line, published.table.key_len);
-                match self.phase() {
-                    Some(ResyncPhase::Mark) => self.mark(row, key).await?,
-                    _ => self.compare(row, key, line.as_bytes()).await?,
+            let key_of = |line: &str| snapshot::key_of(line, published.table.key_len);
+            if self.position.kept.is_mirror() {
+                // To move the position copies a part of it, so that happens once for many rows.
+                let mut count = 0;
+                for (line, row) in texts.iter().zip(&rows) {
+                    count += u64::from(self.refresh(row, line.as_bytes()).await?);
                 }
-                if Instant::now() >= end {
-                    return Ok(false);
+                let resync = self.position.kept.resync_mut();
+                resync.key = texts.last().map(|it| key_of(it)).or(resync.key.take());
+                resync.rows += count;
+            } else {
+                for (line, row) in texts.iter().zip(&rows) {
+                    match self.phase() {
+                        Some(ResyncPhase::Mark) => self.mark(row, key_of(line)).await?,
+                        _ => self.compare(row, key_of(line), line.as_bytes()).await?,
+                    }
+                    if Instant::now() >= end {
+                        return Ok(false);
+                    }
                 }
             }
-            if !has_more {
-                return Ok(true);
+            if !has_more || Instant::now() >= end {
+                return Ok(!has_more);
             }
         }
     }
@@ -253,7 +293,7 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
                 return Ok(());
             }
             ResyncPhase::Mark => {
-                Arc::make_mut(&mut self.position.kept).adopting.retain(|id| *id != table);
+                Arc::make_mut(&mut self.position.kept).optional.adopting.retain(|id| *id != table);
                 Some(ResyncPhase::Sweep(0))
             }
             ResyncPhase::Sweep(page) => self

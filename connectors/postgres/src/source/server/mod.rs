@@ -10,17 +10,19 @@ use std::time::{Duration, Instant};
 
 use gear_connectors::kit::{Failure, Reporter};
 use gear_core::api::Owned;
-use postgres_protocol::escape::{escape_identifier, escape_literal};
+use postgres_protocol::escape::escape_literal;
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::advice::SetupAdviser;
+use super::advice::{self, SetupAdviser};
 use super::catalog::TableCatalog;
 use super::definition::UnseenChange;
 use super::kept::{self, KeptTables};
+use super::mirror::TableListing;
 use super::position::{Lsn, Position, PositionOrigin, PrimaryKey};
 use super::publication::{Publication, PublishedTable};
 use super::watch::CatalogWatch;
 use super::{Changes, slot};
+use crate::Database;
 use crate::connection::{PgConnection, SettingScope, settings};
 use crate::copy;
 use crate::error::{Error, Result, again, stop, unexpected};
@@ -31,7 +33,7 @@ const VERSION_MIN: u32 = 150_000;
 /// or its publication for this long.
 const MIGRATION_MAX: Duration = Duration::from_secs(5);
 const MIGRATION_POLL: Duration = Duration::from_millis(250);
-const SLOT_BYTES_MAX: usize = 63;
+pub(super) const SLOT_BYTES_MAX: usize = 63;
 /// A snapshot can take hours, and must not lack rows that a policy hides. A successor waits for the
 /// slot until the server has given up a silent process.
 const REPLICATION_SETTINGS: &str = "SET idle_in_transaction_session_timeout = 0; \
@@ -40,8 +42,6 @@ const REPLICATION_SETTINGS: &str = "SET idle_in_transaction_session_timeout = 0;
 pub(super) const BEGIN_AGAIN: &str = "to begin with a new snapshot, start the job with \
     `--fresh`. If it upserts into tables, add `--replace-rows`, which leaves exactly its rows \
     there";
-const NEEDS_LOGICAL: &str = "ALTER SYSTEM SET wal_level = logical /* and restart the server. On \
-    RDS, set rds.logical_replication to 1 in the parameter group instead */";
 const NEEDS_REPLICATION: &str = "run `ALTER ROLE .. REPLICATION` for the job's user, or on RDS \
     `GRANT rds_replication TO ..`";
 pub(super) const WAITS_FOR_WRITERS: &str = "creating a slot waits for the transactions that are \
@@ -55,6 +55,8 @@ pub(super) struct SourceServer<'a, Out> {
     pub(super) tables: Vec<PublishedTable>,
     /// For each table: true if its catalog has to be compared with the position.
     pub(super) is_altered: Arc<[AtomicBool]>,
+    /// What the publication had when a mirror began this read.
+    pub(super) listing: Option<Arc<TableListing>>,
     publication: Publication,
     connection: PgConnection,
     /// If the server is a standby: a connection that tells its timeline, and the one that it had.
@@ -96,18 +98,9 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
         reporter: Reporter,
         can_keep: bool,
     ) -> Result<Self> {
-        let is_valid = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_';
-        if !(1..=SLOT_BYTES_MAX).contains(&changes.slot.len())
-            || !changes.slot.bytes().all(is_valid)
-        {
-            return stop("the name of a slot has up to 63 small letters, digits and `_`");
-        }
-        let mut connection = PgConnection::open(&changes.database, false).await?;
-        let sql = "SELECT current_setting('server_version_num')";
-        let [version] = connection.row(sql).await?.ok_or_else(unexpected)?;
-        let version = number(&version)?;
-        if version < VERSION_MIN || changes.tables.is_empty() {
-            return stop("the source needs PostgreSQL 15 or later, and at least one `.table(..)`");
+        let (mut connection, version) = log_in(&changes.database, &changes.slot).await?;
+        if changes.tables.is_empty() {
+            return stop("the source needs at least one `.table(..)`");
         }
         let publication = Publication::find(&mut connection, &changes.publication).await?;
         let mut tables = Vec::<PublishedTable>::new();
@@ -119,32 +112,41 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
             }
             tables.push(published);
         }
-        let is_altered = tables.iter().map(|_| AtomicBool::new(true)).collect();
-        let (watch, standby) = (JoinSet::new(), None);
         Ok(Self {
+            can_keep,
+            ..Self::of(changes, connection, version, publication, tables, reporter)
+        })
+    }
+
+    pub(super) fn of(
+        changes: &'a Changes<Out>,
+        connection: PgConnection,
+        version: u32,
+        publication: Publication,
+        tables: Vec<PublishedTable>,
+        reporter: Reporter,
+    ) -> Self {
+        Self {
             changes,
+            is_altered: tables.iter().map(|_| AtomicBool::new(true)).collect(),
             tables,
-            is_altered,
+            listing: None,
             publication,
             connection,
-            standby,
+            standby: None,
             version,
-            can_keep,
+            can_keep: true,
             reporter,
-            watch,
-        })
+            watch: JoinSet::new(),
+        }
     }
 
     /// Stops with all statements that are missing, so that one start finds them. A table that
     /// would give wrong rows is refused, unless the job has read it before: then it only warns.
     async fn check_ready(&mut self, after: Option<&Position>) -> Result<()> {
-        let sql = "SELECT 1 WHERE current_setting('wal_level') <> 'logical'";
-        let mut missing = Vec::new();
-        missing.extend(self.connection.query(sql).await?.first().map(|_| NEEDS_LOGICAL.to_owned()));
-        if !self.publication.exists {
-            missing
-                .push(format!("CREATE PUBLICATION {}", escape_identifier(&self.publication.name)));
-        }
+        let (connection, publication) = (&mut self.connection, &self.publication);
+        let mut missing =
+            SetupAdviser { connection, publication, version: self.version }.basics().await?;
         let (known, oids) = (after.map(|it| &*it.origin.tables).unwrap_or_default(), self.oids());
         for (published, wanted) in self.tables.iter_mut().zip(&self.changes.tables) {
             let is_new = known.iter().all(|table| table.name != wanted.name);
@@ -162,10 +164,7 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
             missing.extend(adviser.statements(published).await?);
             published.keep_sent(wanted)?;
         }
-        if !missing.is_empty() {
-            return stop(format_args!("the database is not ready; run: {};", missing.join("; ")));
-        }
-        Ok(())
+        advice::demand(&missing)
     }
 
     fn oids(&self) -> Vec<u32> {
@@ -191,8 +190,8 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
     }
 
     async fn catalog(&mut self, index: usize) -> Result<TableCatalog> {
-        let (oid, name) = (self.tables[index].table.oid, &self.changes.tables[index].name);
-        TableCatalog::read(&mut self.connection, oid, name).await
+        let PublishedTable { table, lookup, .. } = &self.tables[index];
+        TableCatalog::read(&mut self.connection, table.oid, lookup).await
     }
 
     /// Compares the catalog with the position, for the tables that may be altered and whose
@@ -248,16 +247,18 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
             all.iter().try_for_each(|difference| self.report(index, difference, kept))?;
         }
         kept.follow_partitions(name, catalog, &self.reporter);
-        let (connection, publication) = (&mut self.connection, &self.publication);
-        let mut adviser = SetupAdviser { connection, publication, version: self.version };
-        let mut lasting = published.defects(wanted, &oids);
-        lasting.extend(published.gaps(wanted, publication));
-        lasting.extend(adviser.identity_warning(published).await?);
-        lasting.extend((self.changes.keeps_rows && !published.is_kept).then(|| format!(
+        if !published.is_mirrored {
+            let (connection, publication) = (&mut self.connection, &self.publication);
+            let mut adviser = SetupAdviser { connection, publication, version: self.version };
+            let mut lasting = published.defects(wanted, &oids);
+            lasting.extend(published.gaps(wanted, publication));
+            lasting.extend(adviser.identity_warning(published).await?);
+            lasting.extend((self.changes.keeps_rows && !published.is_kept).then(|| format!(
             "the rows of `{name}` are not kept. That needs a key, a publication of all changes, \
              and no `.ignore_truncate()`"
         )));
-        wanted.warn_once(lasting, &self.reporter);
+            wanted.warn_once(lasting, &self.reporter);
+        }
         if old == Some(&new) {
             return Ok(false);
         }
@@ -312,8 +313,9 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
 
     /// With kept tables, the start of the next read decides whether the job has to stop.
     fn or_healed(&self, error: Error) -> Error {
+        let heals = self.listing.is_some() || self.tables.iter().any(|it| it.is_kept);
         match error {
-            Error::Other(it) if it.is_final() && self.tables.iter().any(|it| it.is_kept) => {
+            Error::Other(it) if it.is_final() && heals => {
                 Error::Other(Failure::again("the slot or the publication has changed"))
             }
             other => other,
@@ -334,12 +336,13 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
 
     /// Begins the [`CatalogWatch`] of a read from this LSN. It ends only if it fails.
     pub(super) async fn watch(&mut self, begun: Lsn) -> Result<AbortHandle> {
-        let Changes { database, publication, slot, released, tables, .. } = self.changes;
+        let Changes { database, publication, slot, released, .. } = self.changes;
         let watch = CatalogWatch {
             connection: PgConnection::open(database, false).await?,
             slot: slot.clone(),
             publication: publication.clone(),
-            tables: tables.iter().map(|it| it.name.clone()).zip(self.tables.clone()).collect(),
+            tables: self.tables.clone(),
+            listing: self.listing.clone(),
             is_altered: Arc::clone(&self.is_altered),
             ignores_schema_changes: self.changes.ignores_schema_changes,
             begun,
@@ -353,6 +356,9 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
     /// The error of the watch, if it has ended.
     pub(super) fn check_watch(&mut self) -> Result<()> {
         match self.watch.try_join_next() {
+            None if self.listing.as_ref().is_some_and(|it| it.is_outdated()) => {
+                again("the publication has other tables")
+            }
             None => Ok(()),
             Some(Ok(Err(error))) => Err(self.or_healed(error)),
             Some(Err(panic)) => stop(panic),
@@ -383,6 +389,21 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
             names.join(", ")
         );
         self.connection.query(&sql).await?.iter().flatten().map(|it| number(it)).collect()
+    }
+}
+
+/// Connects to a server that a source can read. Also returns its version.
+pub(super) async fn log_in(database: &Database, slot: &str) -> Result<(PgConnection, u32)> {
+    let is_valid = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'_';
+    if !(1..=SLOT_BYTES_MAX).contains(&slot.len()) || !slot.bytes().all(is_valid) {
+        return stop("the name of a slot has up to 63 small letters, digits and `_`");
+    }
+    let mut connection = PgConnection::open(database, false).await?;
+    let sql = "SELECT current_setting('server_version_num')";
+    let [version] = connection.row(sql).await?.ok_or_else(unexpected)?;
+    match number(&version)? {
+        version @ VERSION_MIN.. => Ok((connection, version)),
+        _ => stop("the source needs PostgreSQL 15 or later"),
     }
 }
 

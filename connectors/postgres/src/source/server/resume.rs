@@ -12,10 +12,10 @@ use super::{BEGIN_AGAIN, SourceServer, replaced};
 use crate::connection::PgConnection;
 use crate::error::{Result, again, unexpected};
 use crate::source::history::StreamGap;
-use crate::source::kept::{self, SlotState};
+use crate::source::kept::SlotState;
 use crate::source::position::{Lsn, Position, PositionOrigin};
 use crate::source::publication::{PublishedTable, changed_publication, publication_of};
-use crate::source::{Changes, slot};
+use crate::source::{ChangeReader, slot};
 use crate::table::number;
 
 /// From this version on, a server in recovery can decode its log.
@@ -28,10 +28,12 @@ const SAVED_WARNING: Duration = Duration::from_secs(60);
 
 impl<Out: Owned> SourceServer<'_, Out> {
     /// Makes sure that the server has all that follows a position. Without one, creates the slot.
+    /// `follow` brings the position's tables in line with the catalog, and gets the end of the log.
     pub(crate) async fn resume(
         &mut self,
         after: Option<Position>,
-        out: &mut Output<Changes<Out>>,
+        out: &mut Output<impl ChangeReader<Out>>,
+        follow: impl FnOnce(&Self, &mut Position, Lsn),
     ) -> Result<Position> {
         let mut replication = self.replication().await?;
         // It can be promoted at any moment, so this is asked before its timeline.
@@ -61,6 +63,10 @@ impl<Out: Owned> SourceServer<'_, Out> {
                 };
                 (position, gap)
             }
+            // So a slot without a position is never that of a start which has crashed.
+            None if self.listing.is_some() => {
+                (Position::new(Lsn(0), PositionOrigin::default()), Some("it is new".to_owned()))
+            }
             None => {
                 let lsn = end.max(self.create_slot(&mut replication, is_primary).await?);
                 (Position::new(lsn, PositionOrigin::default()), None)
@@ -70,12 +76,12 @@ impl<Out: Owned> SourceServer<'_, Out> {
         (origin.system, origin.timeline) = (system, timeline);
         // Another publication would send other changes of the time before the position.
         let known = origin.tables.first().map(|it| publication_of(&it.membership));
-        if known != Some(publication_of(&self.tables[0].membership))
+        if known != self.tables.first().map(|it| publication_of(&it.membership))
             && position.open.0 < position.lsn
         {
             position.jump_to(position.lsn);
         }
-        kept::follow_tables(self, &mut position, end);
+        follow(self, &mut position, end);
         self.check_snapshots(&mut position)?;
         if let Some(cause) = gap {
             self.save_gap(&mut position, &cause, out).await;
@@ -159,7 +165,12 @@ impl<Out: Owned> SourceServer<'_, Out> {
     }
 
     /// Forgets all places in the log, and waits until an epoch has saved that.
-    async fn save_gap(&self, position: &mut Position, cause: &str, out: &mut Output<Changes<Out>>) {
+    async fn save_gap(
+        &self,
+        position: &mut Position,
+        cause: &str,
+        out: &mut Output<impl ChangeReader<Out>>,
+    ) {
         (position.lsn, position.open) = Default::default();
         for (index, table) in Arc::clone(&position.origin).tables.iter().enumerate() {
             position.skip_changes(index, Lsn(0));
@@ -179,7 +190,7 @@ impl<Out: Owned> SourceServer<'_, Out> {
         while !self.changes.is_gap_saved.load(Ordering::Relaxed) {
             if warns_at.take_if(|at| *at <= Instant::now()).is_some() {
                 self.reporter.warn(
-                    "the source needs two epochs before it replaces its slot; if none commits, \
+                    "the source needs two epochs before it creates its slot; if none commits, \
                      check the sinks and --epoch-interval",
                 );
             }
