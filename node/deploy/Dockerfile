@@ -1,12 +1,14 @@
 # A node of a Gear cluster. From the root of the repository:
 #   docker build -f node/deploy/Dockerfile -t gear-node .
 #   docker run --init --network host gear-node
+# The image also has gear-mirror, for `gear-node apply` or for `--entrypoint gear-mirror`.
 # A node does not wait for programs that jobs leave behind. With --init, Docker does, so that they do
 # not stay as zombies.
 FROM rust:1.95-bookworm AS build
 WORKDIR /gear
 COPY . .
-RUN cargo build --locked --release --package gear-node --features server,s3,gcs,azure --bin gear-node
+RUN cargo build --locked --release --package gear-node --features server,s3,gcs,azure,iceberg,postgres \
+    --bin gear-node --bin gear-mirror
 
 # The binaries of jobs run in this image too. They must be linked against this C library, or
 # statically.
@@ -18,7 +20,7 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/*
 RUN useradd --system --uid 7400 --home-dir /var/lib/gear gear \
  && install -d -o gear -g gear -m 700 /var/lib/gear
-COPY --from=build /gear/target/release/gear-node /usr/local/bin/gear-node
+COPY --from=build /gear/target/release/gear-node /gear/target/release/gear-mirror /usr/local/bin/
 USER 7400
 WORKDIR /var/lib/gear
 VOLUME /var/lib/gear

@@ -66,6 +66,8 @@ pub use gear_core::id::TaskId;
 pub use gear_core::metrics::Figures;
 pub use job::command::{JobMain, NoOptions, build, main, main_with};
 pub use job::embedded::{RunError, run};
+#[doc(hidden)]
+pub use job::options::parse_duration;
 pub use job::options::{BadRecord, Explain, GuaranteeOption, Result, RuntimeOptions};
 pub use job::report::Report;
 pub use job::testing;

@@ -262,22 +262,27 @@ fn memory_limit(mounted: &Path, groups: &str) -> Option<u64> {
     limits.min()
 }
 
-/// A duration such as `1s`, `100ms`, `5m` or `0`.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+/// A duration such as `1s`, `100ms`, `5m`, `6h` or `0`.
+#[doc(hidden)]
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let number_end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(number_end);
     let number: u64 = number.parse().map_err(|_| no_duration(text))?;
+    let seconds =
+        |each| number.checked_mul(each).map(Duration::from_secs).ok_or_else(|| no_duration(text));
     match unit {
         "ms" => Ok(Duration::from_millis(number)),
         "s" => Ok(Duration::from_secs(number)),
-        "m" => Ok(Duration::from_secs(number * 60)),
+        "m" => seconds(60),
+        "h" => seconds(3_600),
+        "d" => seconds(86_400),
         "" if number == 0 => Ok(Duration::ZERO),
         _ => Err(no_duration(text)),
     }
 }
 
 fn no_duration(text: &str) -> String {
-    format!("`{text}` is not a duration: write a number and ms, s or m, such as 100ms")
+    format!("`{text}` is not a duration: write a number and ms, s, m, h or d, such as 100ms")
 }
 
 /// The name of an operator and a number of tasks, such as `count=8`.
