@@ -4,6 +4,8 @@ python3 tests/tables/figures.py target/release/table_figures [ROWS [kept|upserts
 
 With `kept`, it measures tables whose rows the source keeps, and with `upserts` a copy in Iceberg. `partitions`
 compares such copies with and without partitions, and `watch` measures what idle tables cost the database.
+
+python3 tests/tables/figures.py target/release/gear-mirror ROWS mirror
 """
 
 import os
@@ -81,8 +83,7 @@ def wait_until(condition: str) -> None:
 
 def after_snapshot(command: list[object]) -> subprocess.Popen[bytes]:
     """Starts a job with a new slot, and returns when it streams."""
-    wait_until("NOT EXISTS (SELECT FROM pg_replication_slots WHERE active)")
-    sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+    drop_slots()
     with open("out", "w") as out, open("err", "w") as err:
         job = subprocess.Popen([str(it) for it in command], stdout=out, stderr=err)
     wait_until("EXISTS (SELECT FROM pg_replication_slots WHERE temporary)")
@@ -206,16 +207,89 @@ def server_seconds() -> float:
     return sum(int(it[13]) + int(it[14]) for it in stats) / os.sysconf("SC_CLK_TCK")
 
 
+def report_idle() -> None:
+    """Prints what the job that is running costs the server."""
+    time.sleep(10)
+    before = server_seconds()
+    time.sleep(60)
+    print(f"200 idle tables: {(server_seconds() - before) / 60:.1%} of a core", flush=True)
+
+
 def measure_watch() -> None:
     """A job follows 200 tables that nobody changes."""
     add = "CREATE TABLE t{0} (LIKE orders INCLUDING ALL); ALTER PUBLICATION figures ADD TABLE t{0};"
     sql(TABLE + "".join(map(add.format, range(200))))
     job = after_snapshot(gear("watch", rows=200))
-    time.sleep(10)
-    before = server_seconds()
-    time.sleep(60)
-    print(f"200 idle tables: {(server_seconds() - before) / 60:.1%} of a core", flush=True)
+    report_idle()
     job.kill()
+
+
+def mirror(name: str, says: str, count: int = 1, *options: str, idles: bool = False) -> tuple[float, int]:
+    """Stops a mirror when it has said something this often. Returns its seconds and its resident MiB."""
+    wait_until("NOT EXISTS (SELECT FROM pg_replication_slots WHERE active)")
+    command = [JOB, f"--from={url}?sslmode=disable", "--password-file=password", "--publication=figures"]
+    command += [f"--to={found['CATALOG_URL']}", f"--prefix={name}", f"--state={name}", *options]
+    began = time.monotonic()
+    with open("err", "w") as err:
+        job = subprocess.Popen(map(str, command), stderr=err)
+    while Path("err").read_text().count(says) < count:
+        assert job.poll() is None, Path("err").read_text()
+        time.sleep(0.02)
+    took = time.monotonic() - began
+    if idles:
+        report_idle()
+    began = time.monotonic()
+    job.send_signal(signal.SIGINT)
+    peak = os.wait4(job.pid, 0)[2].ru_maxrss >> 10
+    return took + time.monotonic() - began, peak
+
+
+def drop_slots() -> None:
+    """Drops all slots as soon as they are free."""
+    wait_until("NOT EXISTS (SELECT FROM pg_replication_slots WHERE active)")
+    sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots")
+
+
+def measure_mirror() -> None:
+    """A first copy, a backlog, text keys with little memory, and a lost slot."""
+    rows, values = 3 * ROWS, "i % 1000, i * 7 % 100000, now() + i * interval '1 s', 'note ' || md5(i::text)"
+    fill = f"INSERT INTO {{}} SELECT {{}}, {values} FROM generate_series(0, {{}} - 1) i;"
+    sql(f"{TABLE} ALTER TABLE orders REPLICA IDENTITY DEFAULT; {fill.format('orders', 'i', rows)}")
+    # The source warns of this value when it reads the last row, and a stop commits what it has read.
+    last, is_read = "UPDATE orders SET at = 'infinity' WHERE id = (SELECT max(id) FROM orders)", "--as-text"
+    sql(last)
+    # This warms the servers up.
+    mirror("warm", is_read)
+    drop_slots()
+    other = copy_to()
+    report("first copy", mirror("copy", is_read)[0], "`COPY TO`", other, rows)
+    scan("copy_public.orders", "rows", rows)
+    sql("UPDATE orders SET at = now() WHERE at = 'infinity'")
+    update(rows)
+    sql(last)
+    other = receive()
+    report("a backlog of updates", mirror("copy", is_read)[0], "`pg_recvlogical`", other)
+    scan("copy_public.orders", "rows", rows)
+
+    each = []
+    for count in [ROWS // 2, 5 * ROWS]:
+        drop_slots()
+        sql(f"{TABLE} ALTER TABLE orders ALTER id TYPE text; {fill.format('orders', 'md5(i::text)', count)}")
+        sql(f"{last}; VACUUM ANALYZE orders; CHECKPOINT")
+        took, peak = mirror(f"text{count}", is_read, 1, "--memory=256M")
+        print(f"{count:,} rows with text keys and 256 MiB: {took:.1f} s, {peak} MiB resident", flush=True)
+        each.append(took / count)
+    print(f"time for each row at ten times the rows: {each[1] / each[0]:.2f}", flush=True)
+
+    drop_slots()
+    add = "CREATE TABLE {0} (LIKE orders INCLUDING ALL); ALTER PUBLICATION figures ADD TABLE {0};"
+    names = [f"t{number}" for number in range(199)]
+    sql(TABLE + "".join(add.format(it) + fill.format(it, "i", ROWS // 100) for it in names) + "VACUUM ANALYZE")
+    first, _ = mirror("many", "copied", 200, "--commit-every=5s")
+    drop_slots()
+    sql("".join(f"DELETE FROM {it} WHERE id = 1; UPDATE {it} SET cents = -1 WHERE id = 2;" for it in names))
+    again, _ = mirror("many", "is current again", 200, "--commit-every=5s", idles=True)
+    print(f"200 tables: first copy {first:.1f} s, after a lost slot {again:.1f} s; {again / first:.2f}", flush=True)
 
 
 def measure() -> None:
@@ -267,7 +341,7 @@ with tempfile.TemporaryDirectory() as room:
     os.environ |= {"AWS_ENDPOINT_URL": found["S3_ENDPOINT"], "AWS_ALLOW_HTTP": "true", "AWS_REGION": "us-east-1"}
     os.environ["CATALOG_URL"] = found["CATALOG_URL"]
     try:
-        parts = [measure_kept, measure_upserts, measure_partitions, measure_watch]
+        parts = [measure_kept, measure_upserts, measure_partitions, measure_watch, measure_mirror]
         ({"": measure} | {it.__name__.removeprefix("measure_"): it for it in parts})[PART]()
     finally:
         subprocess.run([SERVICES / "down", "--now", f"{room}/servers"], check=True)

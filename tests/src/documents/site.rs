@@ -102,6 +102,10 @@ impl Site {
             }
             write_program(&to.join(name), &script);
         }
+        // The copy of this script would download pyiceberg again.
+        let iceberg = crate::root().join("tests/tables/iceberg");
+        let script = format!("#!/usr/bin/env bash\nexec '{}' \"$@\"\n", iceberg.display());
+        write_program(&site.path("repository/tests/tables/iceberg"), &script);
         // Other tests use the same servers.
         write_program(&to.join("down"), "#!/usr/bin/env bash\n");
         site

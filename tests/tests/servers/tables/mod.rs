@@ -11,6 +11,7 @@ mod iceberg;
 mod items;
 mod keys;
 mod migrations;
+mod mirror;
 mod postgres;
 mod repairs;
 mod schedule;
