@@ -120,6 +120,8 @@ impl<T: Transactions> MirroredTable<'_, T> {
         delivered: u64,
     ) -> Result<(), Failure> {
         let (mut link, mut mark) = (batch.link, Mark::new(batch.writer.into(), batch.number, None));
+        // The sink forgets a table that ends. One that has lost batches must then say so itself.
+        let delivered = if part.state == Some(TableState::Ended) { 0 } else { delivered };
         (link.previous.stamp, link.replacement) = (delivered, None);
         (mark.link, mark.part) =
             (Some(link), Some(if Bug::ForgetPart.is_seeded() { 0 } else { number }));
