@@ -278,7 +278,7 @@ impl WalStream {
     }
 }
 
-/// Lets one request to the checkpoint store load the kept rows of many changes.
+/// Lets the kept rows of many changes be loaded together, from the checkpoint store or from memory.
 fn expect_keys<Out: Owned>(
     changes: &Changes<Out>,
     events: &[WalEvent<'_>],

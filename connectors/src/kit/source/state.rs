@@ -15,8 +15,10 @@ use super::output::Output;
 
 /// With this many words, the filter of a full queue is wrong for one key in 64.
 const FILTER_WORDS: usize = 1_024;
-/// The cache misses of this many writes are served together.
-const PREPARED_WRITES: usize = 16;
+/// The cache misses of this many reads or writes are served together.
+const PREPARED_KEYS: usize = 16;
+/// After fewer writes, to free the state takes some milliseconds.
+const LARGE_WRITES: u64 = 10_000;
 const HAS_STATE: &str = "only a reader with state uses it, and only within its own future";
 
 struct StateWrite {
@@ -38,6 +40,8 @@ pub(super) struct QueuedState {
     taken: usize,
     /// The hashes of the keys that the reader is about to read.
     expected: VecDeque<u64>,
+    /// How many writes it has performed.
+    written: u64,
 }
 
 const fn bit_of(hash: u64) -> (usize, u64) {
@@ -53,6 +57,7 @@ impl QueuedState {
             filter: vec![0; FILTER_WORDS],
             taken: 0,
             expected: VecDeque::new(),
+            written: 0,
         }
     }
 
@@ -74,8 +79,9 @@ impl QueuedState {
             }
             self.filter[bit_of(write.hash).0] = 0;
             self.writes.pop_front();
-            if self.writes.len().is_multiple_of(PREPARED_WRITES) {
-                for next in self.writes.iter().take(PREPARED_WRITES) {
+            self.written += 1;
+            if self.writes.len().is_multiple_of(PREPARED_KEYS) {
+                for next in self.writes.iter().take(PREPARED_KEYS) {
                     self.state.prepare_set(next.hash, &self.bytes[next.key.clone()]);
                 }
             }
@@ -93,8 +99,27 @@ impl QueuedState {
         if found.is_pending() {
             self.expected.drain(..self.expected.iter().position(|it| *it == hash).unwrap_or(0));
             self.state.prefetch(self.expected.iter().copied());
+        } else if self.expected.pop_front_if(|it| *it == hash).is_some()
+            && self.expected.len().is_multiple_of(PREPARED_KEYS)
+        {
+            // The index finds a key of bytes by its hash alone.
+            self.expected
+                .iter()
+                .take(PREPARED_KEYS)
+                .for_each(|it| self.state.prepare_set(*it, &[]));
         }
         found
+    }
+}
+
+/// Lazy freeing: millions of values take seconds, for which the end of a job must not wait.
+impl Drop for QueuedState {
+    fn drop(&mut self) {
+        if self.written >= LARGE_WRITES {
+            let state = std::mem::take(&mut self.state);
+            // If no thread starts, this one frees it.
+            let _ = std::thread::Builder::new().name("gear-free".into()).spawn(move || drop(state));
+        }
     }
 }
 
@@ -145,14 +170,11 @@ impl<R: Reader> Output<R> {
         filter[word] |= bit;
     }
 
-    /// Lets `name` list the keys that are read next, so that one request loads many. It is not
-    /// called while all keys are in memory.
+    /// Lets `name` list the keys that are read next, so that many are loaded together.
     pub fn expect_keys(&self, name: impl FnOnce(&mut dyn FnMut(&[u8]))) {
         self.with_state(|it| {
             it.expected.clear();
-            if !it.state.is_in_memory() {
-                name(&mut |key| it.expected.push_back(SourceState::hash(key)));
-            }
+            name(&mut |key| it.expected.push_back(SourceState::hash(key)));
         });
     }
 
