@@ -71,8 +71,17 @@ impl Session {
             )),
             _ => failure,
         };
+        let namespace = client.below(&["namespaces", &self.namespace.join(LEVELS)])?;
         let tables = client.below(&["namespaces", &self.namespace.join(LEVELS), "tables"])?;
-        if let Answer::NotFound = client.post(tables.clone(), &table).await.map_err(advise)? {
+        let answer = match client.post(tables.clone(), &table).await {
+            // SeaweedFS answers 500 if the namespace is missing.
+            Err(failure) if !failure.is_final() => match client.get(namespace).await {
+                Ok(Answer::NotFound) => Answer::NotFound,
+                _ => return Err(failure),
+            },
+            answer => answer.map_err(advise)?,
+        };
+        if let Answer::NotFound = answer {
             let url = client.below(&["namespaces"])?;
             let add = |depth| json!({"namespace": self.namespace[..depth]});
             // Some catalogs want the parents first, and others forbid creating them.

@@ -95,6 +95,10 @@ impl CatalogClient {
         self.ask(request).await
     }
 
+    pub(crate) async fn get(&self, url: Url) -> Result<Answer, Failure> {
+        self.ask(self.client.get(url)).await
+    }
+
     pub(crate) async fn post(&self, url: Url, body: &Value) -> Result<Answer, Failure> {
         let request = self.client.post(url).header("Content-Type", "application/json");
         self.ask(request.body(body.to_string())).await

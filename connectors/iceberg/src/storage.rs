@@ -163,7 +163,8 @@ impl Storage {
 
     /// Makes sure that this process can write to a folder of the table.
     pub(crate) async fn probe(&self, folder: &str) -> Result<(), Failure> {
-        let url = format!("{folder}/.probe-{:x}", super::commit::random());
+        // The table buckets of SeaweedFS refuse a name that begins with a dot.
+        let url = format!("{folder}/gear-probe-{:x}", super::commit::random());
         match locate(&url)? {
             FileLocation::Object(url) => {
                 let probed = self.request(&url, async |it| it.probe(&url).await).await?;
