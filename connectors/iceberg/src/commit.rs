@@ -132,12 +132,16 @@ impl Mark {
         }]);
         properties.extend(self.link.map(|link| lineage::property(link, *id, *sequence)));
         let mut updates = vec![json!({"action": "set-properties", "updates": properties})];
-        if self.replacement().is_some() && !table.branches.writes_replacement {
+        let is_replaced = self.replacement().is_some() && !table.branches.writes_replacement;
+        // An earlier mirror would go on writing the branch, so it loses the table at once.
+        if is_replaced || self.part.is_some() && self.replacement() == Some(Replacement::Begins) {
             // Earlier jobs must not go on with rows that are not theirs.
             let all = table.properties.keys().filter(|it| it.starts_with(lineage::PREFIX));
             let others = Vec::from_iter(all.filter(|it| !properties.contains_key(*it)));
             let removal = json!({"action": "remove-properties", "removals": others});
-            updates.extend(others.first().filter(|_| self.part.is_none()).map(|_| removal));
+            updates.extend(others.first().map(|_| removal));
+        }
+        if is_replaced {
             let removal = json!({"action": "remove-snapshot-ref", "ref-name": REPLACEMENT});
             updates.extend(table.head(REPLACEMENT).map(|_| removal));
         }

@@ -12,7 +12,7 @@ use super::parts::TablePart;
 use super::view::PartView;
 use crate::commit::{Mark, Transactions, requirements};
 use crate::data::Files;
-use crate::lineage::{self, LastCommit};
+use crate::lineage::LastCommit;
 use crate::metadata::{Branches, Metadata, REPLACEMENT};
 use crate::replacement::BranchView;
 use crate::staged::EntrySelection;
@@ -158,14 +158,8 @@ impl<T: Transactions> MirroredTable<'_, T> {
         properties.extend(state.map(|it| (STATE, it.name().to_owned())));
         properties.extend(evolved.as_ref().map(|it| (fields::PROPERTY, json!(it.map).to_string())));
         let mut updates = vec![json!({"action": "set-properties", "updates": properties})];
-        // An earlier mirror must not go on with a table that this one has cleared.
-        let own = lineage::name(link.previous);
-        let is_obsolete = |it: &&String| {
-            *it == FOREIGN_SNAPSHOT || it.starts_with(lineage::PREFIX) && **it != own
-        };
-        let removals = Vec::from_iter(table.properties.keys().filter(is_obsolete));
-        if part.clears && !removals.is_empty() {
-            updates.push(json!({"action": "remove-properties", "removals": removals}));
+        if part.clears && table.properties.contains_key(FOREIGN_SNAPSHOT) {
+            updates.push(json!({"action": "remove-properties", "removals": [FOREIGN_SNAPSHOT]}));
         }
         let news = state.and_then(|state| self.news(&table, part, state));
         let view = PartView::new(self.catalog, &table, &mark, evolved.as_ref(), updates);
