@@ -130,6 +130,7 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
                 let is_verified = self.is_verified(old);
                 self.put(Some(old), &layout.merge(new, &old.values), is_verified, message, cause)
                     .await
+                    .is_some()
                     || is_healing
             }
             _ => {
@@ -144,6 +145,7 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
                     && self
                         .put(old.as_ref(), &layout.merge(new, large), is_verified, message, cause)
                         .await
+                        .is_some()
             }
         };
         self.position.open = index;
@@ -223,16 +225,17 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
     pub(super) async fn refresh(&mut self, sent: &[TextValue<'_>], line: &[u8]) -> Result<bool> {
         let mut bytes = take(&mut self.buffers.read);
         let (old, new) = (self.find_present(sent, &mut bytes).await?, self.layout.merge(sent, &[]));
-        match &old {
+        let status = match &old {
             Some(old) if !self.differs(Some(old), &new) => {
                 self.write(true, old.status, &old.values);
                 self.out.advance(self.position.clone()).await;
+                Some(old.status)
             }
-            _ => _ = self.put(old.as_ref(), &new, true, line, ChangeCause::Other).await,
-        }
+            _ => self.put(old.as_ref(), &new, true, line, ChangeCause::Other).await,
+        };
         drop(old);
         self.buffers.read = bytes;
-        Ok(self.fits(&new))
+        Ok(status == Some(RowStatus::Shown))
     }
 
     /// Deletes the row that has this key in the state.
@@ -336,8 +339,8 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
         Ok(page.next)
     }
 
-    /// Inserts or updates a row, or quarantines `input`. False if it does neither, because the row
-    /// lacks a column.
+    /// Inserts or updates a row, or quarantines `input`. `None` if it does neither, because the
+    /// row lacks a column.
     async fn put(
         &mut self,
         old: Option<&KeptRow<'_>>,
@@ -345,7 +348,7 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
         is_verified: bool,
         input: &[u8],
         cause: ChangeCause,
-    ) -> bool {
+    ) -> Option<RowStatus> {
         let old = old.filter(|it| it.status == RowStatus::Shown);
         let change =
             old.map_or(Change::Insert(new), |it| Change::Update { old: Some(&it.values), new });
@@ -359,8 +362,9 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
                 if repeats {
                     Box::pin(self.repeat_rows()).await;
                 }
+                Some(RowStatus::Shown)
             }
-            Err(_) if self.layout.lacks_field(new, self.wanted) => return false,
+            Err(_) if self.layout.lacks_field(new, self.wanted) => None,
             Err(reason) => {
                 if let Some(old) = old {
                     let first = if let ChangeCause::Resync(_) = cause {
@@ -373,9 +377,9 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
                 self.pass(cause);
                 self.write(is_verified, RowStatus::Hidden, new);
                 self.out.malformed(self.position.clone(), input, &reason).await;
+                Some(RowStatus::Hidden)
             }
         }
-        true
     }
 
     /// Takes a row from the job. With a status, it stays in the state.
