@@ -79,8 +79,11 @@ impl Discovery<'_> {
         let mut missing =
             SetupAdviser { connection: self.connection, publication, version }.basics().await?;
         missing.extend(self.connection.query(REPLICATION_GRANT).await?.into_iter().flatten());
-        let all = TableListing::publishable(self.connection).await?;
-        for listed in self.unskipped(if publication.is_empty { &all } else { listing })? {
+        let listing = match publication.is_empty {
+            true => &TableListing::publishable(self.connection).await?,
+            false => listing,
+        };
+        for listed in self.unskipped(listing)? {
             if publication.is_empty {
                 let mut published = self.find(&listed).await?;
                 published.is_kept = published.table.key_len > 0;
