@@ -67,7 +67,8 @@ impl Session {
         let advise = |failure: Failure| match failure.is_final() && catalog.location.is_none() {
             true if is_glue => Failure::stop(format_args!(
                 "{failure}; in an ordinary bucket, Glue needs a folder for tables: name it with \
-                 `.location(..)`"
+                 `{}`",
+                catalog.used_by.pick(".location(..)", "--location")
             )),
             _ => failure,
         };

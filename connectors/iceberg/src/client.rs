@@ -116,7 +116,8 @@ impl CatalogClient {
         let mut request = request.build().map_err(reqwest::Error::without_url)?;
         if let Some(Login::Sigv4 { service, region }) = &self.catalog.login {
             let signed = objects::sign(&mut request, service, region).await;
-            signed.map_err(|it| self.refusal(format!("`.sigv4(..)` cannot sign: {it}")))?;
+            let setting = self.catalog.used_by.pick(".sigv4(..)", "--sigv4");
+            signed.map_err(|it| self.refusal(format!("`{setting}` cannot sign: {it}")))?;
         }
         let response = self.client.execute(request).await.map_err(reqwest::Error::without_url)?;
         let status = response.status();
@@ -164,7 +165,8 @@ impl CatalogClient {
                 self.refusal(format!("{said}; {}", login_advice(&self.catalog, aws_type.is_some())))
             }
             StatusCode::BAD_REQUEST if of_login.is_some() => {
-                self.refusal(format!("{said}; look at `.oauth(..)` and at its secret"))
+                let setting = self.catalog.used_by.pick(".oauth(..)", "--oauth-url");
+                self.refusal(format!("{said}; look at `{setting}` and at its secret"))
             }
             _ if status.is_redirection() => {
                 self.refusal(format!("{said}; give the job the URL to which it redirects"))
@@ -178,19 +180,27 @@ impl CatalogClient {
 }
 
 /// What to do if the catalog refuses a login. `is_aws` is true if its answer looks like one of AWS.
-pub(crate) fn login_advice(catalog: &Catalog, is_aws: bool) -> &'static str {
+pub(crate) fn login_advice(catalog: &Catalog, is_aws: bool) -> String {
     let url = Url::parse(&catalog.url).ok();
     let host = url.as_ref().and_then(Url::host_str).unwrap_or_default();
     let is_aws = is_aws
         || host.ends_with(".amazonaws.com")
             && host.split('.').any(|label| matches!(label, "glue" | "s3tables"));
+    let user = catalog.used_by;
     match catalog.login {
-        Some(Login::Sigv4 { .. }) => {
-            "look at the service and region of `.sigv4(..)`, at the keys of AWS and their rights, \
-             and at this machine's clock"
-        }
-        _ if is_aws => "AWS wants signed requests: call `.sigv4(service, region)`",
-        _ => "look at `.token_file(..)` and at the token's rights",
+        Some(Login::Sigv4 { .. }) => format!(
+            "look at the service and region of `{}`, at the keys of AWS and their rights, and at \
+             this machine's clock",
+            user.pick(".sigv4(..)", "--sigv4")
+        ),
+        _ if is_aws => format!(
+            "AWS wants signed requests: {}",
+            user.pick("call `.sigv4(service, region)`", "add `--sigv4 SERVICE:REGION`")
+        ),
+        _ => format!(
+            "look at `{}` and at the token's rights",
+            user.pick(".token_file(..)", "--token-file")
+        ),
     }
 }
 

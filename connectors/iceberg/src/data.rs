@@ -51,14 +51,22 @@ pub(crate) struct Column {
 
 impl Files {
     pub(crate) fn new(metadata: &Metadata, typed: &Typed) -> Result<Self, String> {
+        Self::with_remedy(metadata, typed, "change the table or the job's type")
+    }
+
+    /// `remedy` says what to do if the rows do not fit the table.
+    pub(crate) fn with_remedy(
+        metadata: &Metadata,
+        typed: &Typed,
+        remedy: &str,
+    ) -> Result<Self, String> {
         let schema = metadata.columns()?;
         let (Type::Struct { fields: columns }, Typed::Record(..)) = (&schema, typed) else {
             return Err(NOT_A_STRUCT.into());
         };
         let mut ids = Vec::new();
         let fitted = fit(typed, &schema, "", &mut ids);
-        let typed =
-            fitted.map_err(|reason| format!("{reason}; change the table or the job's type"))?;
+        let typed = fitted.map_err(|reason| format!("{reason}; {remedy}"))?;
         let partitions = Partition::all(metadata.spec(), columns, typed.fields())?;
         let omitted = schema.omitted(&ids);
         Ok(Self { typed, ids, partitions, omitted, storage: metadata.storage.clone() })

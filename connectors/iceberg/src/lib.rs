@@ -55,6 +55,7 @@ use std::time::Duration;
 
 use gear_connectors::formats::debezium::Change;
 use gear_connectors::internal::avro::Typed;
+use gear_connectors::internal::mirror::ConnectorUser;
 use gear_connectors::kit::{self, KitSink, Writer};
 use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
@@ -72,13 +73,15 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// The catalog at this URL, which ends before `/v1`. Nothing is sent until the job starts.
 pub fn rest(url: impl Into<String>) -> Catalog {
     let url = url.into().trim_end_matches('/').to_owned();
-    Catalog { url, warehouse: None, login: None, authority: None, location: None, vends: false }
+    let (used_by, warehouse, login, authority, location) = Default::default();
+    Catalog { url, used_by, warehouse, login, authority, location, vends: false }
 }
 
 /// Where a catalog is, and how to log in; made by [`rest`].
 #[derive(Clone, Debug)]
 pub struct Catalog {
     url: String,
+    used_by: ConnectorUser,
     warehouse: Option<String>,
     login: Option<Login>,
     authority: Option<PathBuf>,

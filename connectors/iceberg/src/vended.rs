@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::lock::Mutex;
+use gear_connectors::internal::mirror::ConnectorUser;
 use gear_connectors::internal::objects::{ObjectAccess, VendedKeys};
 use gear_connectors::kit::Failure;
 use reqwest::Url;
@@ -35,6 +36,7 @@ pub(crate) struct Grants {
     keys: Vec<(String, Result<ObjectAccess, &'static str>)>,
     signs_remotely: bool,
     has_other_cloud: bool,
+    used_by: ConnectorUser,
     /// How long they can be used before a renewal, if the catalog says when they end.
     pub(crate) lifetime: Option<Duration>,
 }
@@ -50,7 +52,7 @@ impl Grants {
         let general = [&offer.config, settings[0], settings[1]];
         let special = offer.storage_credentials.as_array().into_iter().flatten();
         let special = special.filter_map(|it| Some((it["prefix"].as_str()?, &it["config"])));
-        let mut grants = Self::default();
+        let mut grants = Self { used_by: catalog.used_by, ..Self::default() };
         for (prefix, own) in special.chain(general.map(|it| ("", it))) {
             let text = |level: &Value, name| {
                 level[name].as_str().filter(|it| !it.is_empty()).map(str::to_owned)
@@ -91,7 +93,10 @@ impl Grants {
     pub(crate) fn access(&self, url: &str) -> Result<ObjectAccess, String> {
         let is_s3 = url.starts_with("s3://");
         let fitting = self.keys.iter().filter(|(prefix, _)| is_s3 && url.starts_with(prefix));
-        let advice = "give the job keys in its environment, and remove `.vended_credentials()`";
+        let advice = self.used_by.pick(
+            "give the job keys in its environment, and remove `.vended_credentials()`",
+            "give the mirror keys in its environment, and remove `--vended-credentials`",
+        );
         match fitting.rev().max_by_key(|(prefix, _)| prefix.len()) {
             Some((_, keys)) => keys.clone().map_err(|reason| {
                 format!("the keys that the catalog hands out cannot be used: {reason}; {advice}")

@@ -2,11 +2,43 @@
 
 use std::net::IpAddr;
 
+use gear_connectors::internal::mirror::ConnectorUser;
 use percent_encoding::percent_decode_str;
 use url::Url;
 
 const PORT_DEFAULT: u16 = 5_432;
-const FORM: &str = "the URL must look like postgres://user@host:5432/database";
+
+/// What is wrong with a URL. It does not repeat the URL, which may have a password.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum UrlFault {
+    Form,
+    Password,
+    Setting,
+}
+
+pub(crate) const fn password_setting(user: ConnectorUser) -> &'static str {
+    user.pick(".password_file(..)", "--password-file")
+}
+
+pub(crate) const fn authority_setting(user: ConnectorUser) -> &'static str {
+    user.pick(".ca_file(..)", "--ca-file")
+}
+
+impl UrlFault {
+    pub(crate) fn explain(self, user: ConnectorUser) -> String {
+        let (password, authority) = (password_setting(user), authority_setting(user));
+        match self {
+            Self::Form => "the URL must look like postgres://user@host:5432/database".into(),
+            Self::Password => {
+                format!("the URL has a password, which others could see; give it with `{password}`")
+            }
+            Self::Setting => format!(
+                "the only settings of the URL are `sslmode=disable`, `verify-ca` and \
+                 `verify-full`; see also `{password}` and `{authority}`"
+            ),
+        }
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerAddress {
@@ -22,13 +54,11 @@ pub(crate) struct ServerAddress {
 }
 
 impl ServerAddress {
-    /// An error does not repeat the URL, which may have a password.
-    pub(crate) fn parse(url: &str) -> Result<Self, &'static str> {
-        let url = Url::parse(url).map_err(|_| FORM)?;
+    pub(crate) fn parse(url: &str) -> Result<Self, UrlFault> {
+        let url = Url::parse(url).map_err(|_| UrlFault::Form)?;
         let text = |part| percent_decode_str(part).decode_utf8_lossy().into_owned();
         if url.password().is_some() {
-            return Err("the URL has a password, which others could see; give it with \
-                        `.password_file(..)`");
+            return Err(UrlFault::Password);
         }
         let (mut is_encrypted, mut takes_any_name) = (None, false);
         for (name, value) in url.query_pairs() {
@@ -36,11 +66,7 @@ impl ServerAddress {
             is_encrypted = Some(match (&*name, &*value) {
                 ("sslmode", "disable") => false,
                 ("sslmode", "require" | "verify-ca" | "verify-full") => true,
-                _ => {
-                    return Err("the only settings of the URL are `sslmode=disable`, \
-                                `verify-ca` and `verify-full`; see also `.password_file(..)` and \
-                                `.ca_file(..)`");
-                }
+                _ => return Err(UrlFault::Setting),
             });
         }
         let address = Self {
@@ -54,7 +80,7 @@ impl ServerAddress {
         let is_whole = ![&address.host, &address.user, &address.database].contains(&&String::new());
         (is_whole && matches!(url.scheme(), "postgres" | "postgresql"))
             .then_some(address)
-            .ok_or(FORM)
+            .ok_or(UrlFault::Form)
     }
 
     pub(crate) fn bare_host(&self) -> &str {
@@ -82,7 +108,7 @@ mod tests {
         );
         for url in ["postgres://a:sesame@h/d", "postgres://a@h/d?password=sesame", "postgres://h/d"]
         {
-            assert!(!ServerAddress::parse(url).unwrap_err().contains("sesame"));
+            assert!(!crate::connect(url).name().unwrap_err().contains("sesame"));
             assert!(!format!("{0} {0:?}", crate::connect(url)).contains("sesame"));
         }
     }

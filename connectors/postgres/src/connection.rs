@@ -1,7 +1,6 @@
 //! A connection to the server. The crate `postgres-protocol` knows the logins and the quoting. The
 //! client that is built on it has no replication, so this one connection serves sinks too.
 
-use std::path::Path;
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -18,7 +17,7 @@ use tokio::io::{
 };
 use tokio::net::TcpStream;
 
-use super::address::ServerAddress;
+use super::address::{ServerAddress, authority_setting, password_setting};
 use super::error::{Error, Result, stop, unexpected};
 use super::{Database, tls};
 
@@ -104,7 +103,7 @@ impl MessageReader {
 impl PgConnection {
     /// Logs in. A connection for replication takes queries too.
     pub(crate) async fn open(database: &Database, is_for_replication: bool) -> Result<Self> {
-        let address = database.address.as_ref().or_else(stop)?;
+        let address = database.address.as_ref().or_else(|it| stop(it.explain(database.used_by)))?;
         let opened = async {
             let (stream, outgoing) = tokio::io::split(dial(address, database).await?);
             let incoming = MessageReader { stream, buffer: BytesMut::new() };
@@ -113,7 +112,7 @@ impl PgConnection {
             settings.extend([("client_encoding", "UTF8"), ("application_name", "gear")]);
             settings.extend(is_for_replication.then_some(("replication", "database")));
             connection.send(|out| frontend::startup_message(settings, out)).await?;
-            connection.log_in(&address.user, database.password.as_deref()).await?;
+            connection.log_in(&address.user, database).await?;
             connection.finish().await?;
             Ok(connection)
         };
@@ -121,10 +120,13 @@ impl PgConnection {
         tokio::time::timeout(CONNECT_TIMEOUT, opened).await.map_err(late)?
     }
 
-    async fn log_in(&mut self, user: &str, path: Option<&Path>) -> Result<()> {
-        let password = || match path {
+    async fn log_in(&mut self, user: &str, database: &Database) -> Result<()> {
+        let password = || match &database.password {
             Some(path) => secret_in(path).or_else(stop),
-            None => stop("the server wants a password; give it with `.password_file(..)`"),
+            None => stop(format_args!(
+                "the server wants a password; give it with `{}`",
+                password_setting(database.used_by)
+            )),
         };
         let mut scram = None;
         loop {
@@ -307,7 +309,8 @@ async fn dial(address: &ServerAddress, database: &Database) -> Result<Box<dyn Pg
         Err(error) => match error.get_ref().and_then(|it| it.downcast_ref()) {
             Some(rustls::Error::InvalidCertificate(why)) => stop(format_args!(
                 "the server's certificate is not trusted ({why}); give its authority with \
-                 `.ca_file(..)`, and use the name of the host that it has, or `?sslmode=verify-ca`"
+                 `{}`, and use the name of the host that it has, or `?sslmode=verify-ca`",
+                authority_setting(database.used_by)
             )),
             _ => Err(error.into()),
         },

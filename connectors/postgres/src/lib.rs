@@ -37,6 +37,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 pub use gear_connectors::formats::debezium::Change;
+use gear_connectors::internal::mirror::ConnectorUser;
 pub use sink::TableWriter;
 pub use source::{Changes, Position};
 #[doc(hidden)]
@@ -50,14 +51,16 @@ pub use source::{MirrorReader, MirrorSource, decode_anything};
 pub fn connect(url: impl AsRef<str>) -> Database {
     let address = address::ServerAddress::parse(url.as_ref());
     let (password, authority, rejects) = (None, None, None);
-    Database { address, password, authority, rejects, is_replica: false, targets: Arc::default() }
+    let (used_by, targets) = Default::default();
+    Database { address, used_by, password, authority, rejects, is_replica: false, targets }
 }
 
 /// Where a database is, and how to log in; made by [`connect`].
 #[derive(Clone, Debug)]
 pub struct Database {
     /// What is wrong with the URL stops the job at its start.
-    address: Result<address::ServerAddress, &'static str>,
+    address: Result<address::ServerAddress, address::UrlFault>,
+    used_by: ConnectorUser,
     password: Option<PathBuf>,
     authority: Option<PathBuf>,
     rejects: Option<String>,

@@ -8,7 +8,6 @@ use gear_core::api::{Record, Ref};
 use serde::{Deserialize, Serialize};
 
 use super::avro::{Typed, put_bytes, take_bytes};
-use crate::kit::Failure;
 
 /// A type of Iceberg without parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -248,11 +247,23 @@ pub fn shell_word(text: &str) -> String {
     }
 }
 
-/// The messages of both connectors name calls, for which the mirror has options.
-pub fn with_option_names(failure: Failure, calls: &[(&str, &str)]) -> Failure {
-    let text =
-        calls.iter().fold(failure.to_string(), |text, (call, option)| text.replace(call, option));
-    if failure.is_final() { Failure::stop(text) } else { Failure::again(text) }
+/// Who has set a connector up, and so what its messages tell the user to change.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum ConnectorUser {
+    /// It calls methods.
+    #[default]
+    Job,
+    /// It takes options.
+    Mirror,
+}
+
+impl ConnectorUser {
+    pub const fn pick(self, for_job: &'static str, for_mirror: &'static str) -> &'static str {
+        match self {
+            Self::Job => for_job,
+            Self::Mirror => for_mirror,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use gear_connectors::internal::mirror::{
-    MirrorRecord, TableState, shell_word, split_table_name, with_option_names,
+    ConnectorUser, MirrorRecord, TableState, shell_word, split_table_name,
 };
 use gear_connectors::internal::{LineagePoint, http, versioned};
 use gear_connectors::kit::{Batch, Failure, KitSink, Known, Refused, Writer};
@@ -43,16 +43,6 @@ const SMALL_BYTES: usize = MEMORY_MIN / 4;
 const CHECK_EVERY: Duration = Duration::from_secs(60);
 const LAYOUT_TAG: u8 = b'M';
 const LAYOUT_VERSION: u8 = 1;
-const OPTIONS: [(&str, &str); 8] = [
-    ("call `.sigv4(service, region)`", "add `--sigv4 SERVICE:REGION`"),
-    (".sigv4(..)", "--sigv4"),
-    (".token_file(..)", "--token-file"),
-    (".oauth(..)", "--oauth-url"),
-    (".location(..)", "--location"),
-    (".ca_file(..)", "--catalog-ca-file"),
-    (".vended_credentials()", "--vended-credentials"),
-    ("; change the table or the job's type", "; undo that change of the table"),
-];
 
 /// What a mirror does in its catalog.
 #[derive(Clone, Debug, Default)]
@@ -73,7 +63,8 @@ impl Catalog {
     #[doc(hidden)]
     #[must_use]
     pub fn mirror(&self, settings: MirrorTarget) -> KitSink<MirrorWriter> {
-        let writer = MirrorWriter { catalog: self.clone(), settings, memory: Mutex::default() };
+        let catalog = Self { used_by: ConnectorUser::Mirror, ..self.clone() };
+        let writer = MirrorWriter { catalog, settings, memory: Mutex::default() };
         crate::sink(writer).in_order().in_one_task()
     }
 }
@@ -143,7 +134,7 @@ impl MirrorWriter {
     }
 
     fn of_catalog(&self, failure: Failure) -> Failure {
-        with_option_names(failure, &OPTIONS).of(http::shown(&self.catalog.url))
+        failure.of(http::shown(&self.catalog.url))
     }
 
     fn target(&self, name: &str) -> Arc<Target> {

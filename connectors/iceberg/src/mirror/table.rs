@@ -26,6 +26,9 @@ pub(super) const STATE: &str = "gear.mirror.state";
 /// Names a snapshot in which another program has changed rows. The table is stale until it is
 /// cleared.
 const FOREIGN_SNAPSHOT: &str = "gear.mirror.changed-by";
+/// A slot that stays would be refused, or would keep the server's log for ever.
+const OTHER_PREFIX: &str =
+    "drop this mirror's slot and start with `--fresh` and another `--prefix`";
 
 /// What all tables of a batch share.
 #[derive(Clone, Copy)]
@@ -164,7 +167,9 @@ impl<T: Transactions> MirroredTable<'_, T> {
         let news = state.and_then(|state| self.news(&table, part, state));
         let view = PartView::new(self.catalog, &table, &mark, evolved.as_ref(), updates);
         let table = &view.show(table)?;
-        let files = &Files::new(table, &map.typed(table.schema())).map_err(Failure::stop)?;
+        let files =
+            Files::with_remedy(table, &map.typed(table.schema()), "undo that change of the table");
+        let files = &files.map_err(Failure::stop)?;
         // Another program may have written any key.
         let all = || part.entries.all.clone();
         let searched = (is_changed && !map.key().is_empty())
@@ -186,14 +191,13 @@ impl<T: Transactions> MirroredTable<'_, T> {
     ) -> Result<Metadata, Failure> {
         let is_new = LastCommit::of(&table, batch.link.previous).stamp == 0;
         match table.properties.get(OWNER) {
-            None => Err(Failure::stop(
-                "the table exists, and no mirror has made it; drop or rename it, or start with \
-                 `--fresh` and another `--prefix`",
-            )),
+            None => Err(Failure::stop(format_args!(
+                "the table exists, and no mirror has made it; drop or rename it, or {OTHER_PREFIX}"
+            ))),
             Some(other) if is_new && other != self.owner && batch.link.replacement.is_none() => {
                 Err(Failure::stop(format_args!(
-                    "the table belongs to the mirror of {other}; start with `--fresh` and another \
-                     `--prefix`, or replace its rows with `--fresh --replace-rows`"
+                    "the table belongs to the mirror of {other}; {OTHER_PREFIX}, or replace its \
+                     rows with `--fresh --replace-rows`"
                 )))
             }
             Some(_) if is_new => self.target.probe(&table).await.map(|()| table),

@@ -14,7 +14,7 @@ use std::fmt;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use gear_connectors::internal::mirror::{MirrorRecord, TableState, shell_word, with_option_names};
+use gear_connectors::internal::mirror::{ConnectorUser, MirrorRecord, TableState, shell_word};
 use gear_connectors::kit::{self, Failure, KitSource, Output, Reader, Reporter};
 
 use self::discovery::Discovery;
@@ -31,8 +31,6 @@ use crate::connection::PgConnection;
 use crate::error::{Result, again, stop};
 use crate::sqlstate::{ACCESS_CLASS, INTERNAL_CLASS, INVALID_SCHEMA_NAME, NOT_IN_ENCODING};
 
-const OPTIONS: [(&str, &str); 2] =
-    [(".password_file(..)", "--password-file"), (".ca_file(..)", "--ca-file")];
 const NOT_UTF8: &str = "a row has a text that is not UTF-8. Correct it, or `--skip` its table. If \
     the log still has that row, also drop the slot: the mirror then reads all tables again";
 
@@ -63,10 +61,13 @@ impl MirrorSource {
 }
 
 impl Database {
-    /// The name of the database, or what is wrong with its URL.
+    /// The name of the database, or what is wrong with its URL as that of a mirror.
     #[doc(hidden)]
-    pub fn name(&self) -> Result<&str, &'static str> {
-        self.address.as_ref().map(|it| &*it.database).map_err(|it| *it)
+    pub fn name(&self) -> Result<&str, String> {
+        self.address
+            .as_ref()
+            .map(|it| &*it.database)
+            .map_err(|it| it.explain(ConnectorUser::Mirror))
     }
 
     /// The source of `gear-mirror`.
@@ -75,6 +76,7 @@ impl Database {
     pub fn mirror(&self, settings: MirrorSource) -> KitSource<MirrorReader> {
         let mut changes = self.changes(&settings.publication);
         changes.slot.clone_from(&settings.slot);
+        changes.database.used_by = ConnectorUser::Mirror;
         kit::source(MirrorReader {
             changes,
             settings,
@@ -264,7 +266,7 @@ impl Reader for MirrorReader {
             let error = if is_not_text { error.advise(NOT_UTF8) } else { error };
             let failure = error.failure(self.changes.has_worked.load(Ordering::Relaxed));
             let failure = if may_be_race { Failure::again(failure) } else { failure };
-            with_option_names(failure, &OPTIONS).of(&self.changes.database)
+            failure.of(&self.changes.database)
         })
     }
 
