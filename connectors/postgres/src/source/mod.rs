@@ -24,6 +24,7 @@ mod slot;
 mod snapshot;
 mod snapshot_lock;
 mod stream;
+mod warnings;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -34,7 +35,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::mirror::MirrorRecord;
 use gear_connectors::internal::{Shape, fields_without_column};
-use gear_connectors::kit::{self, Failure, KitSource, Output, Reader, Reporter};
+use gear_connectors::kit::{self, Failure, KitSource, Output, Reader};
 use gear_core::api::Owned;
 use gear_core::time::EventTime;
 use serde::de::DeserializeOwned;
@@ -51,6 +52,7 @@ use row::{ColumnValues, MappedColumn};
 use server::SourceServer;
 use snapshot_lock::SnapshotLock;
 use stream::WalStream;
+use warnings::LastingWarnings;
 
 type DecodeFn<Out> =
     dyn Fn(Change<ColumnValues<'_>>, EventTime) -> Result<Out, String> + Send + Sync;
@@ -82,8 +84,7 @@ struct SourceTable<Out> {
     shape: Shape,
     has_aliases: bool,
     mirrored: Option<MirroredType<Out>>,
-    /// The warnings that still hold. A new connection does not repeat them.
-    warned: Mutex<Vec<String>>,
+    warnings: LastingWarnings,
     /// Says that kept rows do not fit the type.
     misfit_warning: Once,
     /// Says that old rows were neither sent nor kept.
@@ -118,13 +119,6 @@ impl<Out> SourceTable<Out> {
     ) -> Result<Out, String> {
         let decoded = (self.decode)(change, EventTime(position.next_time(at)));
         decoded.map_err(|reason| format!("a row of `{}`: {reason}", self.name))
-    }
-
-    /// Shows those of the present warnings that are new.
-    fn warn_once(&self, warnings: Vec<String>, reporter: &Reporter) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        warnings.iter().filter(|it| !warned.contains(it)).for_each(|it| reporter.warn(it));
-        *warned = warnings;
     }
 }
 
@@ -277,7 +271,7 @@ impl<Out: Owned> Changes<Out> {
             shape: Shape::of::<T>(),
             has_aliases: fields_without_column::<T>(&[], &|_| false).len()
                 < Shape::of::<T>().fields().len(),
-            warned: Mutex::default(),
+            warnings: LastingWarnings::default(),
             misfit_warning: Once::new(),
             old_row_warning: Once::new(),
         });

@@ -11,6 +11,7 @@ use super::FoundTable;
 use super::convert::{Misfit, put_value};
 use crate::Change;
 use crate::source::row::{ColumnValues, is_absent};
+use crate::source::warnings::LastingWarnings;
 use crate::source::{MirroredType, SourceTable};
 
 /// The values that the copies have in another form, since the start of this process.
@@ -109,7 +110,7 @@ impl RowEncoder {
             shape: Shape::Map,
             has_aliases: false,
             mirrored: Some(MirroredType { columns: columns.collect(), record: |it| it }),
-            warned: Mutex::default(),
+            warnings: LastingWarnings::default(),
             misfit_warning: Once::new(),
             old_row_warning: Once::new(),
         }

@@ -7,12 +7,13 @@ mod convert;
 mod discovery;
 mod encoder;
 mod listing;
+mod races;
 mod types;
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use gear_connectors::internal::mirror::{ConnectorUser, MirrorRecord, TableState, shell_word};
 use gear_connectors::kit::{self, Failure, KitSource, Output, Reader, Reporter};
@@ -21,15 +22,17 @@ use self::discovery::Discovery;
 pub(super) use self::discovery::{FoundColumn, FoundTable};
 use self::encoder::{AlteredValues, RowEncoder};
 pub(super) use self::listing::TableListing;
+use self::races::MigrationRaces;
 use super::kept::{self, CopyTurns};
 use super::publication::Publication;
 use super::server::{self, SLOT_BYTES_MAX, SourceServer};
 use super::stream::WalStream;
+use super::warnings::LastingWarnings;
 use super::{Changes, Position, slot};
 use crate::Database;
 use crate::connection::PgConnection;
 use crate::error::{Result, again, stop};
-use crate::sqlstate::{ACCESS_CLASS, INTERNAL_CLASS, INVALID_SCHEMA_NAME, NOT_IN_ENCODING};
+use crate::sqlstate::NOT_IN_ENCODING;
 
 const NOT_UTF8: &str = "a row has a text that is not UTF-8. Correct it, or `--skip` its table. If \
     the log still has that row, also drop the slot: the mirror then reads all tables again";
@@ -81,7 +84,8 @@ impl Database {
             changes,
             settings,
             altered: Arc::default(),
-            warned: Mutex::default(),
+            warnings: LastingWarnings::default(),
+            races: MigrationRaces::default(),
         })
     }
 }
@@ -92,18 +96,11 @@ pub struct MirrorReader {
     changes: Changes<MirrorRecord>,
     settings: MirrorSource,
     altered: Arc<AlteredValues>,
-    /// The warnings that still hold. The next read does not repeat them.
-    warned: Mutex<BTreeSet<String>>,
+    warnings: LastingWarnings,
+    races: MigrationRaces,
 }
 
 impl MirrorReader {
-    fn warn_once(&self, warnings: Vec<String>, reporter: &Reporter) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        warnings.iter().filter(|it| !warned.contains(*it)).for_each(|it| reporter.warn(it));
-        reporter.gauge("lasting_warnings", warnings.len() as u64);
-        *warned = warnings.into_iter().collect();
-    }
-
     fn report(&self, position: &Position, reporter: &Reporter) {
         let is_current =
             |(name, state): (&str, _)| (name.to_owned(), u64::from(state == TableState::Current));
@@ -178,7 +175,8 @@ impl MirrorReader {
             discovery.tables(&listing, after.as_ref()).await
         };
         let discovered = discovered.await;
-        self.warn_once(discovery.warnings, &reporter);
+        reporter.gauge("lasting_warnings", discovery.warnings.len() as u64);
+        self.warnings.show(discovery.warnings, &reporter);
         let (published, found) = discovered?;
         let encoder = |it: &FoundTable| {
             let (altered, reporter) = (Arc::clone(&self.altered), reporter.clone());
@@ -206,12 +204,17 @@ impl MirrorReader {
             position.kept.fix_options(options);
             kept::follow_mirrored(&found, position, end, &reporter);
         };
+        let before = after.as_ref().map(|it| Arc::clone(&it.kept));
         let mut position = server.resume(after, out, follow).await?;
         for (index, encoder) in encoders.iter().enumerate() {
             encoder.columns.get_or_init(|| position.kept.mirrored_columns(index));
         }
-        server.compare_altered(&mut position.origin, &mut position.kept).await?;
-        out.advance(position.clone()).await;
+        // Any new position ends an outage, and with it the pauses and the warnings.
+        if server.compare_altered(&mut position.origin, &mut position.kept).await?
+            || before.is_none_or(|it| it != position.kept)
+        {
+            out.advance(position.clone()).await;
+        }
         kept::announce(&mut position, out).await;
         let (watch, mut turns) = (server.watch(position.lsn).await?, CopyTurns::new(&found));
         let read = async {
@@ -219,6 +222,7 @@ impl MirrorReader {
             loop {
                 self.report(&position, &reporter);
                 turns.step(&mut stream, &mut server, &mut position, out).await?;
+                self.races.reset();
             }
         };
         let read: Result<()> = read.await;
@@ -259,13 +263,11 @@ impl Reader for MirrorReader {
     ) -> Result<(), Failure> {
         let has_begun = after.is_some();
         self.read_tables(after, out).await.map_err(|error| {
-            // A table can go, or lose its rights, between any two statements about it.
-            let may_be_race =
-                has_begun && error.is(&[ACCESS_CLASS, INTERNAL_CLASS, INVALID_SCHEMA_NAME]);
+            let may_be_race = has_begun && error.is(&races::CODES);
             let is_not_text = error.is(&[NOT_IN_ENCODING]);
             let error = if is_not_text { error.advise(NOT_UTF8) } else { error };
             let failure = error.failure(self.changes.has_worked.load(Ordering::Relaxed));
-            let failure = if may_be_race { Failure::again(failure) } else { failure };
+            let failure = if may_be_race { self.races.judge(failure) } else { failure };
             failure.of(&self.changes.database)
         })
     }

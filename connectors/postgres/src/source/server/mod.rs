@@ -257,7 +257,7 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
             "the rows of `{name}` are not kept. That needs a key, a publication of all changes, \
              and no `.ignore_truncate()`"
         )));
-            wanted.warn_once(lasting, &self.reporter);
+            wanted.warnings.show(lasting, &self.reporter);
         }
         if old == Some(&new) {
             return Ok(false);

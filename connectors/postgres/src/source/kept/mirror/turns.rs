@@ -16,7 +16,7 @@ use crate::source::position::Position;
 use crate::source::server::SourceServer;
 use crate::source::snapshot::SnapshotTransaction;
 use crate::source::stream::{StreamEnd, WalStream};
-use crate::sqlstate::DATA_CLASS;
+use crate::sqlstate::{DATA_CLASS, INTERNAL_CLASS};
 
 /// For how long the stream, or a sweep, runs before the others get their turn.
 const SLICE: Duration = Duration::from_millis(500);
@@ -201,7 +201,7 @@ impl TableRead<'_> {
                 position.kept.cancel_read(index);
                 return Ok(false);
             }
-            Err(error) if error.is(&[DATA_CLASS]) => {
+            Err(error) if error.is(&[DATA_CLASS, INTERNAL_CLASS]) => {
                 return Err(error.advise(format_args!("that is in `{}`", wanted.name)));
             }
             Err(error) => return Err(error),
