@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
-use gear_tests::process::Running;
-use gear_tests::services::BUCKET;
+use gear_tests::process::{Room, Running};
+use gear_tests::services::{BUCKET, Services};
 
 use super::iceberg::{is_copy, items, python};
 use super::items::{Items, UPDATE};
+use super::mirror::{Mirror, PUBLISH};
 
 const WAREHOUSE: &str = "--warehouse=arn:aws:s3tables:eu-west-1:111122223333:bucket/the lake";
 const GLUE: &str = "--glue=eu-west-1";
@@ -22,11 +23,9 @@ struct Proxy {
 }
 
 impl Proxy {
-    fn start(items: &Items) -> Self {
+    fn start(services: &Services) -> Self {
         let mut command = Command::new(gear_tests::root().join("tests/tables/iceberg"));
-        command
-            .env("CATALOG_URL", items.services.catalog_url())
-            .envs(items.services.s3_variables());
+        command.env("CATALOG_URL", services.catalog_url()).envs(services.s3_variables());
         let command = command.arg("hosted").stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();
         let url = BufReader::new(process.stdout.take().unwrap()).lines().next().unwrap().unwrap();
@@ -39,11 +38,14 @@ impl Proxy {
         serde_json::from_slice(&curl.unwrap().stdout).unwrap()
     }
 
-    /// A job whose own keys are good for the catalog, and not for files.
     fn job(&self, items: &Items, options: &[&str]) -> Running {
         let lake = format!("--lake={}/iceberg", self.url);
         let own = [&*items.url, "items", "--epoch-interval=100ms", "--expire=1", &lake, WAREHOUSE];
-        let mut command = items.room.command(&[&own, options].concat());
+        self.start_job(&items.room, items.room.command(&[&own, options].concat()))
+    }
+
+    /// The job's own keys are good for the catalog, and not for files.
+    fn start_job(&self, room: &Room, mut command: Command) -> Running {
         command.envs([
             ("AWS_ACCESS_KEY_ID", "signer"),
             ("AWS_SECRET_ACCESS_KEY", "secret-of-signer"),
@@ -52,7 +54,7 @@ impl Proxy {
             ("AWS_ENDPOINT_URL", &self.url),
             ("AWS_ALLOW_HTTP", "true"),
         ]);
-        items.room.start_command(command)
+        room.start_command(command)
     }
 }
 
@@ -71,7 +73,8 @@ fn assert_no_secret(text: &str) {
 #[test]
 fn a_catalog_like_glue_gets_each_row_once_with_keys_that_expire_in_each_delivery() {
     let items = items("hosted");
-    let (proxy, location) = (Proxy::start(&items), format!("--location=s3a://{BUCKET}/tables/"));
+    let (proxy, location) =
+        (Proxy::start(&items.services), format!("--location=s3a://{BUCKET}/tables/"));
     let refused = |options: &[&str], says| {
         assert_no_secret(&proxy.job(&items, options).wait().refused(&[says]).err);
     };
@@ -109,4 +112,28 @@ fn a_catalog_like_glue_gets_each_row_once_with_keys_that_expire_in_each_delivery
 
     proxy.get("vend/no");
     copy(UPDATE).wait_for_err("hands out no keys for the table `my lake.rows.hosted`");
+}
+
+#[test]
+fn the_mirror_signs_its_requests_and_writes_each_table_with_its_own_keys() {
+    let table =
+        |name| format!("CREATE TABLE {name} (id int PRIMARY KEY); INSERT INTO {name} VALUES (1);");
+    let mirror = Mirror::new("signed", &format!("{}{}{PUBLISH}", table("a"), table(r#""b c""#)));
+    let (proxy, location) =
+        (Proxy::start(&mirror.shop.services), format!("--location=s3://{BUCKET}/tables"));
+    let start = |options: &[&str]| {
+        let options = [&[WAREHOUSE, "--vended-credentials", "--keep-history=1s"], options].concat();
+        let catalog = format!("{}/iceberg", proxy.url);
+        proxy.start_job(&mirror.shop.room, mirror.command(&mirror.shop.url, &catalog, &options))
+    };
+    let sign = "--sigv4=glue:eu-west-1";
+    start(&[&location]).wait().refused(&["add `--sigv4 SERVICE:REGION`"]);
+    start(&[sign]).wait().refused(&["name it with `--location`"]);
+    let job = start(&[sign, &location]);
+    mirror.await_equal(&job);
+    mirror.follow(&job, r#"ALTER TABLE a ADD n int DEFAULT 1; UPDATE "b c" SET id = 2"#);
+    assert_no_secret(&job.kill().err);
+    let counts = Vec::from_iter(proxy.get("counts").into_keys());
+    let refusals = ["ExpiredToken", "InvalidInputException", "MissingAuthenticationTokenException"];
+    assert_eq!(counts, [&refusals[..], &["signed"]].concat());
 }

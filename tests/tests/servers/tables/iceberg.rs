@@ -17,7 +17,7 @@ use super::{Shop, TABLES};
 
 /// The first app of a cluster.
 const APP: &str = "1";
-const NODE: &str = env!("CARGO_BIN_EXE_node_program");
+pub(super) const NODE: &str = env!("CARGO_BIN_EXE_node_program");
 const ORDERS: &str = env!("CARGO_BIN_EXE_job_orders");
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize, Record)]

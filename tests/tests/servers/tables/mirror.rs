@@ -3,38 +3,42 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use gear_tests::process::{Dice, Running};
-use gear_tests::services::{Kind, PASSWORD};
+use gear_tests::cluster::{Cluster, kill};
+use gear_tests::process::{Dice, Room, Running};
+use gear_tests::services::{BUCKET, Kind, PASSWORD};
 use serde_json::{Value, json};
 
 use super::Shop;
-use super::iceberg::python;
+use super::iceberg::{NODE, python};
 
 const MIRROR: &str = env!("CARGO_BIN_EXE_mirror_program");
-const PUBLISH: &str = "CREATE PUBLICATION lake FOR TABLES IN SCHEMA public";
+pub(super) const PUBLISH: &str = "CREATE PUBLICATION lake FOR TABLES IN SCHEMA public";
 
-struct Mirror {
-    shop: Shop,
+pub(super) struct Mirror {
+    pub(super) shop: Shop,
     name: &'static str,
 }
 
 impl Mirror {
-    fn new(name: &'static str, statements: &str) -> Self {
+    pub(super) fn new(name: &'static str, statements: &str) -> Self {
         let shop = Shop::new(Kind::Tables, MIRROR, name);
         shop.sql(statements);
         Self { shop, name }
     }
 
-    fn start_as(&self, url: &str, catalog: &str, options: &[&str]) -> Running {
-        let Shop { services, room, .. } = &self.shop;
+    pub(super) fn command(&self, url: &str, catalog: &str, options: &[&str]) -> Command {
         let ends = ["--from", url, "--to", catalog, "--publication=lake"];
         let own = ["--password-file=password", "--epoch-interval=100ms", "--commit-every=500ms"];
-        let mut command = room.command(&[&ends[..], &own, options].concat());
-        command.envs(services.s3_variables()).env("AWS_REGION", "us-east-1");
-        room.start_command(command)
+        self.shop.room.command(&[&ends[..], &own, options].concat())
     }
 
-    fn start(&self, options: &[&str]) -> Running {
+    fn start_as(&self, url: &str, catalog: &str, options: &[&str]) -> Running {
+        let mut command = self.command(url, catalog, options);
+        command.envs(self.shop.services.s3_variables()).env("AWS_REGION", "us-east-1");
+        self.shop.room.start_command(command)
+    }
+
+    pub(super) fn start(&self, options: &[&str]) -> Running {
         self.start_as(&self.shop.url, self.shop.services.catalog_url(), options)
     }
 
@@ -47,18 +51,18 @@ impl Mirror {
 
     /// Waits until each published table is current, with equal names, types and values.
     #[track_caller]
-    fn await_equal(&self, job: &Running) {
+    fn compare(&self, log: impl FnOnce() -> String) {
         let output = self.script(&["compare", &self.shop.url]).output().unwrap();
-        assert!(
-            output.status.success(),
-            "{}{}",
-            job.err(),
-            String::from_utf8_lossy(&output.stderr)
-        );
+        assert!(output.status.success(), "{}{}", log(), String::from_utf8_lossy(&output.stderr));
     }
 
     #[track_caller]
-    fn follow(&self, job: &Running, statements: &str) {
+    pub(super) fn await_equal(&self, job: &Running) {
+        self.compare(|| job.err());
+    }
+
+    #[track_caller]
+    pub(super) fn follow(&self, job: &Running, statements: &str) {
         self.shop.sql(statements);
         self.await_equal(job);
     }
@@ -145,6 +149,9 @@ fn the_copies_follow_the_migrations_that_users_have_reported() {
          CREATE TABLE rest PARTITION OF days DEFAULT; INSERT INTO days VALUES (1);
          ALTER PUBLICATION lake SET (publish_via_partition_root)",
         "ALTER TABLE days ADD status text DEFAULT 'new'",
+        // Now no partition says that older rows have the default.
+        "BEGIN; ALTER TABLE days ADD late text DEFAULT 'new'; CLUSTER rest USING rest_pkey;
+         CREATE TABLE teens PARTITION OF days FOR VALUES FROM (13) TO (20); COMMIT",
         "CREATE TYPE pair AS (a int); ALTER TABLE events ADD pair pair DEFAULT ROW(1)",
         "ALTER TYPE pair ADD ATTRIBUTE b int",
         "ALTER PUBLICATION lake SET (publish = 'insert, update, delete')",
@@ -208,6 +215,70 @@ fn the_advice_makes_a_database_ready_and_keeps_its_deletes_working() {
     job.wait_for_err("public.secret: the user cannot read it");
     mirror.shop.follow_advice(&job.err());
     mirror.await_equal(&job);
+    mirror.shop.sql(
+        "ALTER ROLE reader NOREPLICATION;
+         SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'reader'",
+    );
+    job.wait().refused(&["ALTER ROLE .. REPLICATION", "keeps trying"]);
+}
+
+#[test]
+fn an_error_that_each_copy_of_a_table_meets_stops_the_mirror() {
+    let mirror = Mirror::new(
+        "damaged",
+        &format!(
+            "CREATE TABLE a (id int PRIMARY KEY, large text); ALTER TABLE a ALTER large SET STORAGE
+               EXTERNAL; INSERT INTO a VALUES (1, repeat('x', 9000));
+             SELECT reltoastrelid::regclass toast FROM pg_class WHERE relname = 'a' \\gset
+             UPDATE pg_class SET relkind = 'r' WHERE oid = :'toast'::regclass; DELETE FROM :toast;
+             UPDATE pg_class SET relkind = 't' WHERE oid = :'toast'::regclass;
+             CREATE TABLE b (note text); {PUBLISH}"
+        ),
+    );
+    mirror.start(&[]).wait().refused(&["for toast value", "that is in `public.a`"]);
+    let mut job = mirror.start(&["--skip=public.a"]);
+    mirror.shop.sql("INSERT INTO b VALUES ('goes on')");
+    job.wait_for_err("public.a: it is not mirrored any more");
+    assert!(job.wait_until(|| mirror.iceberg("read", "b") == [json!({"note": "goes on"})]));
+}
+
+#[test]
+fn a_message_names_the_option_and_not_the_method() {
+    let (room, catalog) = (Room::new(MIRROR), "--to=http://127.0.0.1:1");
+    let run = |url| room.run(&["--from", url, "--publication=lake", catalog]);
+    run("postgres://gear:sesame@127.0.0.1:1/shop").refused(&["give it with `--password-file`"]);
+    run("postgres://gear@127.0.0.1:1/shop?sslrootcert=a").refused(&["`--ca-file`"]);
+}
+
+#[test]
+fn on_a_cluster_the_mirror_survives_a_kill_and_refuses_another_prefix() {
+    let mirror = Mirror::new("applied", &format!("CREATE TABLE a (id int PRIMARY KEY); {PUBLISH}"));
+    let (Shop { services, room, url }, mut cluster) = (&mirror.shop, Cluster::new(NODE, 1));
+    cluster.keep_checkpoints_at(&format!("s3://{BUCKET}/applied"), &services.s3_variables());
+    cluster.set_variable("AWS_REGION", "us-east-1");
+    cluster.start_nodes(1);
+    let (client, at) = (Room::new(NODE), cluster.serves(0).to_string());
+    let password = format!("--password-file={}", room.path("password").display());
+    let apply = |option: &str| {
+        let own = ["apply", "--cluster", &at, "--name=shop", MIRROR, "--", "--from", url];
+        let job = ["--to", services.catalog_url(), "--publication=lake", "--epoch-interval=200ms"];
+        client.run(&[&own[..], &job, &[&password, "--commit-every=500ms", option]].concat())
+    };
+    let follow = |cluster: &Cluster, statements| {
+        mirror.shop.sql(statements);
+        mirror.compare(|| cluster.logs());
+    };
+    let _ = apply("--keep-history=1h").ok();
+    follow(&cluster, "INSERT INTO a VALUES (1)");
+    cluster.children(0).into_keys().for_each(kill);
+    follow(&cluster, "ALTER TABLE a ADD status text DEFAULT 'new'");
+    apply("--prefix=other").refused(&["the state belongs to a mirror with `--prefix applied"]);
+    let _ = apply("--keep-history=2h").ok();
+    follow(&cluster, "INSERT INTO a VALUES (2); CREATE TABLE b AS SELECT 1 id");
+    assert_eq!(
+        mirror.shop.sql("SELECT count(*) FROM pg_replication_slots WHERE slot_name ~ 'other'"),
+        "0"
+    );
 }
 
 /// PeerDB-io/peerdb 1750

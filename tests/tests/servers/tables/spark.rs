@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::iceberg::python;
 use super::items::{COLUMNS, Items};
+use super::mirror::{Mirror, PUBLISH};
 
 struct Spark(Child);
 
@@ -143,6 +144,41 @@ fn a_copy_has_the_rows_of_postgres_after_kills_and_the_maintenance_of_spark() {
     assert!(job.wait_until(have_expired) && !job.err().contains("expir"), "{}", job.err());
     drop(job);
     assert!(spark.sql("TABLE rows.beside ORDER BY id") == expected);
+}
+
+#[test]
+fn spark_reads_and_compacts_a_copy_of_the_mirror_through_migrations() {
+    let mirror = Mirror::new(
+        "compacted",
+        &format!(
+            "CREATE TABLE items (id int PRIMARY KEY, name text, user_id int);
+             INSERT INTO items SELECT i, i, 0 FROM generate_series(1, 5000) i; {PUBLISH}"
+        ),
+    );
+    let (mut job, mut spark) = (mirror.start(&[]), Spark::start(&mirror.shop.services));
+    mirror.await_equal(&job);
+    let maintenance =
+        |index: usize| MAINTENANCE[index].replace("rows.beside", "compacted_public.items");
+    for (migration, statement) in [
+        ("ALTER TABLE items ADD tags text[] DEFAULT '{a,NULL}'", maintenance(0)),
+        ("ALTER TABLE items ALTER id TYPE bigint", maintenance(4)),
+        ("ALTER TABLE items RENAME tags TO labels", maintenance(0)),
+        ("ALTER TABLE items ALTER labels DROP DEFAULT, ALTER labels TYPE text", maintenance(5)),
+        ("TRUNCATE items; INSERT INTO items VALUES (-1)", maintenance(0)),
+        ("ALTER TABLE items DROP labels", maintenance(6)),
+    ] {
+        mirror.shop.while_writing(WRITES, || {
+            mirror.shop.sql(migration);
+            println!("{statement}: {}", spark.wins(&statement));
+        });
+        mirror.await_equal(&job);
+        assert!(spark.wins(&statement) || spark.wins(&statement), "{statement}");
+        let expected = mirror.shop.sql("SELECT json_agg(items ORDER BY id) FROM items");
+        let expected: Vec<Value> = serde_json::from_str(&expected).unwrap();
+        assert!(spark.sql("TABLE compacted_public.items ORDER BY id") == expected, "{migration}");
+    }
+    mirror.follow(&job, "DELETE FROM items WHERE id % 2 = 0");
+    assert!(!job.has_ended() && !job.err().contains("another program"), "{}", job.err());
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize, Record)]
