@@ -25,7 +25,7 @@ impl MigrationRaces {
         *self.last() = None;
     }
 
-    /// The next read sees the end of a migration, so a failure that keeps coming is no race.
+    /// The next read sees the end of a migration, so a failure that keeps coming is not a race.
     pub(super) fn judge(&self, failure: Failure) -> Failure {
         let mut last = self.last();
         let tries = 1 + last.take().filter(|it| it.0 == failure).map_or(0, |it| it.1);
