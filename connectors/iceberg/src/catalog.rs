@@ -73,25 +73,27 @@ impl Session {
             _ => failure,
         };
         let namespace = client.below(&["namespaces", &self.namespace.join(LEVELS)])?;
+        // In SeaweedFS, a table that comes before its namespace spoils that name. A user who may
+        // only create tables is refused here, and goes on.
+        if let Ok(Answer::NotFound) = client.get(namespace).await {
+            self.create_namespace().await.or_else(|it| it.is_final().then_some(()).ok_or(it))?;
+        }
         let tables = client.below(&["namespaces", &self.namespace.join(LEVELS), "tables"])?;
-        let answer = match client.post(tables.clone(), &table).await {
-            // SeaweedFS answers 500 if the namespace is missing.
-            Err(failure) if !failure.is_final() => match client.get(namespace).await {
-                Ok(Answer::NotFound) => Answer::NotFound,
-                _ => return Err(failure),
-            },
-            answer => answer.map_err(advise)?,
-        };
-        if let Answer::NotFound = answer {
-            let url = client.below(&["namespaces"])?;
-            let add = |depth| json!({"namespace": self.namespace[..depth]});
-            // Some catalogs want the parents first, and others forbid creating them.
-            if let Answer::NotFound = client.post(url.clone(), &add(self.namespace.len())).await? {
-                for depth in 1..=self.namespace.len() {
-                    client.post(url.clone(), &add(depth)).await?;
-                }
-            }
+        if let Answer::NotFound = client.post(tables.clone(), &table).await.map_err(advise)? {
+            self.create_namespace().await?;
             client.post(tables, &table).await.map_err(advise)?;
+        }
+        Ok(())
+    }
+
+    async fn create_namespace(&self) -> Result<(), Failure> {
+        let (client, url) = (&self.client, self.client.below(&["namespaces"])?);
+        let add = |depth| json!({"namespace": self.namespace[..depth]});
+        // Some catalogs want the parents first, and others forbid creating them.
+        if let Answer::NotFound = client.post(url.clone(), &add(self.namespace.len())).await? {
+            for depth in 1..=self.namespace.len() {
+                client.post(url.clone(), &add(depth)).await?;
+            }
         }
         Ok(())
     }
