@@ -2,8 +2,7 @@
 
 compare URL                        waits until the copies of the publication `lake` are equal, or fails
 properties TABLE                   prints the properties of a table of Iceberg as JSON
-schedules PROGRAM URL SEED COUNT   plays schedules of a random administrator on the server at this URL; further
-                                   arguments go to the program
+schedules PROGRAM URL SEED COUNT   plays schedules of a random administrator on the server at this URL
 """
 
 import json
@@ -18,7 +17,7 @@ from mirror_schedule import WAIT_SECONDS, Schedule
 SCHEDULES_AT_ONCE = 4
 
 
-def play(program: list[str], server: str, seed: int) -> bool:
+def play(program: str, server: str, seed: int) -> bool:
     """True if the schedule has passed."""
     fault = Schedule(program, server, seed).play()
     print(fault or f"seed {seed}: equal", file=sys.stderr, flush=True)
@@ -33,10 +32,10 @@ def main(action: str, target: str, *arguments: str) -> str | None:
     if action == "properties":
         print(json.dumps(open_catalog().load_table(target).properties))
         return None
-    server, first, count, *options = arguments
+    server, first, count = arguments
     seeds = range(int(first), int(first) + int(count))
     with ProcessPoolExecutor(SCHEDULES_AT_ONCE) as pool:
-        passed = pool.map(partial(play, [target, *options], server.rpartition("/")[0]), seeds)
+        passed = pool.map(partial(play, target, server.rpartition("/")[0]), seeds)
         failed = [seed for seed, has_passed in zip(seeds, passed, strict=True) if not has_passed]
     return f"these seeds have failed: {failed}" if failed else None
 

@@ -40,7 +40,7 @@ WAIT_SECONDS = 120
 class Schedule:
     """One database with its mirror."""
 
-    def __init__(self, program: list[str], server: str, seed: int) -> None:
+    def __init__(self, program: str, server: str, seed: int) -> None:
         self.dice, self.name, self.server = random.Random(seed), f"mirror{seed}", server
         with connect(f"{server}/postgres") as first:
             first.execute(f"CREATE DATABASE {self.name}")
@@ -50,7 +50,7 @@ class Schedule:
         self.log.touch()
         Path(self.folder.name, "password").write_text(self.database.info.password)
         self.judge = Judge(self.database, open_catalog(), "lake", self.name)
-        self.command = [*program, f"--from={server}/{self.name}", "--password-file=password", "--publication=lake"]
+        self.command = [program, f"--from={server}/{self.name}", "--password-file=password", "--publication=lake"]
         self.command += [f"--to={self.judge.catalog.uri}", "--epoch-interval=100ms"]
         self.command += [f"--commit-every={self.dice.choice(['0', '700ms', '2s'])}"]
         self.is_by_schema = self.dice.random() < 0.3
