@@ -12,7 +12,7 @@ use super::metadata::Metadata;
 /// Begins the names of the properties of all lineages.
 pub(crate) const PREFIX: &str = "gear.lineage-";
 
-pub(crate) fn name(point: LineagePoint) -> String {
+fn name(point: LineagePoint) -> String {
     format!("gear.{}", point.name())
 }
 

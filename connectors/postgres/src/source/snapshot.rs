@@ -18,7 +18,7 @@ use super::row::{ColumnValues, MappedColumn};
 use super::server::{BEGIN_AGAIN, NOW, SourceServer, literal};
 use super::snapshot_lock::{SnapshotLock, WatchedSession, slot_of};
 use super::stream::{StreamEnd, WalStream};
-use super::{ChangeReader, SourceTable, slot};
+use super::{Changes, SourceTable, slot};
 use crate::connection::PgConnection;
 use crate::error::{Error, Result, again, stop, unexpected};
 use crate::sqlstate::OBJECT_IN_USE;
@@ -30,7 +30,7 @@ pub(super) async fn read<Out: Owned>(
     server: &mut SourceServer<'_, Out>,
     position: &mut Position,
     watch: &AbortHandle,
-    out: &mut Output<impl ChangeReader<Out>>,
+    out: &mut Output<Changes<Out>>,
 ) -> Result<()> {
     let (wanted, known) = (&server.changes.tables, &position.origin.tables);
     let begun = known.last().filter(|_| position.key.is_some());
@@ -133,7 +133,7 @@ impl<'a, Out: Owned> TableCopy<'a, Out> {
         place: usize,
         connection: &mut PgConnection,
         position: &mut Position,
-        out: &mut Output<impl ChangeReader<Out>>,
+        out: &mut Output<Changes<Out>>,
     ) -> Result<()> {
         let (Self { wanted, at, .. }, published) = (self, &server.tables[place]);
         let layout = published.is_kept.then(|| published.layout(wanted, position));
@@ -200,7 +200,7 @@ impl<'a, Out: Owned> TableCopy<'a, Out> {
         &self,
         row: LastRow<'_>,
         position: &mut Position,
-        out: &mut Output<impl ChangeReader<Out>>,
+        out: &mut Output<Changes<Out>>,
     ) {
         for left in (0..row.left).rev() {
             position.key = Some(LastRow { left, ..row }.key());
@@ -214,7 +214,7 @@ impl<'a, Out: Owned> TableCopy<'a, Out> {
         line: &str,
         bytes: &[u8],
         position: &mut Position,
-        out: &mut Output<impl ChangeReader<Out>>,
+        out: &mut Output<Changes<Out>>,
     ) {
         let row = ColumnValues {
             columns: &self.columns,

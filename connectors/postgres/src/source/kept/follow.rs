@@ -175,12 +175,17 @@ fn follow_table(
     if is_replaced || has_consent {
         Arc::make_mut(&mut position.kept).resync.take_if(|it| it.table == id);
     }
-    let causes = [
-        (has_consent, "has a new label in `.read_again(..)`"),
-        (is_replaced, "was replaced by another one of its name"),
-        (is_republished, "is published in another way, or was out of the publication"),
-    ];
-    causes.into_iter().find(|it| it.0).map(|it| it.1)
+    let of_label = has_consent.then_some("has a new label in `.read_again(..)`");
+    of_label.or(catalog_cause(is_replaced, is_republished))
+}
+
+/// Says why the stream may lack changes of a table that the catalog shows in another way now.
+pub(super) fn catalog_cause(is_replaced: bool, is_republished: bool) -> Option<&'static str> {
+    match (is_replaced, is_republished) {
+        (true, _) => Some("was replaced by another one of its name"),
+        (_, true) => Some("is published in another way, or was out of the publication"),
+        _ => None,
+    }
 }
 
 /// Removes the rows of tables that the job does not read, and deletes those with an earlier key.

@@ -173,6 +173,16 @@ impl KeptTables {
         Arc::make_mut(self).resync.as_mut().expect("a table is being read again")
     }
 
+    /// A lost slot is made up for when no table waits for a resync any more.
+    fn end_resync(self: &mut Arc<Self>) -> ResyncProgress {
+        let kept = Arc::make_mut(self);
+        let progress = kept.resync.take().unwrap_or_default();
+        if kept.stale_tables() == 0 {
+            kept.slot = SlotState::Intact;
+        }
+        progress
+    }
+
     /// True if the job has an argument of `read_again` that has not had its effect.
     pub(super) fn is_new_label(&self, label: Option<&str>) -> bool {
         !self.tables.is_empty() && label.is_some() && label != self.label.as_deref()

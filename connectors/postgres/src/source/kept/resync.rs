@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use gear_connectors::kit::{Output, Reader, Reporter};
 use gear_core::api::Owned;
 
-use super::{CONSENT, KeptTables, ResyncPhase, ResyncProgress, RowBuffers, RowKeeper, SlotState};
+use super::{CONSENT, KeptTables, ResyncPhase, ResyncProgress, RowBuffers, RowKeeper};
 use crate::connection::PgConnection;
 use crate::copy;
 use crate::error::{Error, Result, stop};
@@ -316,12 +316,7 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
 
     fn end_resync(&mut self) {
         self.position.kept.table_mut(self.layout.table).has_consent = false;
-        let kept = Arc::make_mut(&mut self.position.kept);
-        let ResyncProgress { inserts, updates, deletes, .. } =
-            kept.resync.take().unwrap_or_default();
-        if kept.stale_tables() == 0 {
-            kept.slot = SlotState::Intact;
-        }
+        let ResyncProgress { inserts, updates, deletes, .. } = self.position.kept.end_resync();
         self.out.reporter().warn(format_args!(
             "the table `{}` was read again: {inserts} inserted, {updates} updated, \
              {deletes} deleted",

@@ -8,6 +8,7 @@ use gear_connectors::internal::mirror::MirrorColumn;
 use gear_connectors::kit::Reporter;
 
 use super::{CopyPhase, MirroredTable};
+use crate::source::kept::follow::catalog_cause;
 use crate::source::kept::{KeptColumn, KeptTable, KeptTables};
 use crate::source::mirror::{FoundColumn, FoundTable};
 use crate::source::position::{Lsn, Position, TableSnapshot};
@@ -46,12 +47,7 @@ pub(crate) fn follow_mirrored(
             bounds,
         });
         let of_columns = position.kept.follow_columns(index, table, is_replaced);
-        let cause = match (is_replaced, is_republished) {
-            (true, _) => Some("was replaced by another one of its name".into()),
-            (_, true) => Some("is published in another way, or was out of the publication".into()),
-            _ => None,
-        };
-        if let Some(what) = cause.or(of_columns) {
+        if let Some(what) = catalog_cause(is_replaced, is_republished).or(of_columns.as_deref()) {
             position.kept.set_stale(name, format_args!("the table `{name}` {what}"), to);
         }
     }

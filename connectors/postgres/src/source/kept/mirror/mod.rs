@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::follow::follow_mirrored;
 pub(crate) use self::turns::CopyTurns;
-use super::{KeptTables, ResyncPhase, SlotState};
+use super::{KeptTables, ResyncPhase};
 use crate::source::ChangeReader;
 use crate::source::position::Position;
 
@@ -185,11 +185,7 @@ impl KeptTables {
 
     /// `now` is in seconds since 1970.
     fn end_read(self: &mut Arc<Self>, index: usize, now: u64) {
-        let kept = Arc::make_mut(self);
-        let rows = kept.resync.take().unwrap_or_default().rows;
-        if kept.stale_tables() == 0 {
-            kept.slot = SlotState::Intact;
-        }
+        let rows = self.end_resync().rows;
         let table = &mut self.mirror_mut().tables[index];
         match table.phase {
             // All rows that it has were written since the copy began.
