@@ -3,7 +3,7 @@
 /// The second release.
 pub const SECOND: &str = "de59f94f";
 /// The releases that have run this job, and the folders of their fixtures.
-pub const LATER_RELEASES: [&str; 4] = [SECOND, "a7c9c448", "137cd92b", "1bc25d99"];
+pub const LATER_RELEASES: [&str; 5] = [SECOND, "a7c9c448", "137cd92b", "1bc25d99", "200734c2"];
 /// Those whose positions in files have new formats.
 pub const RELEASES_WITH_FILES: [&str; 2] = [SECOND, "a7c9c448"];
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use gear_core::control::AppOutcome;
+use gear_core::control::{AppOutcome, ClientRequest, Reply};
 use gear_core::id::AppId;
 use gear_tests::cluster::Cluster;
 use gear_tests::released::{LATER_RELEASES, corrected};
@@ -80,6 +80,45 @@ fn masters_open_an_earlier_disk_and_apps_continue_from_its_checkpoints() {
             let expected = lines(&cluster.path("expected/out").join(sink));
             assert!(!expected.is_empty(), "{sink}");
             assert!(lines(&cluster.path(&out).join(sink)) == expected, "{sink} of {app}");
+        }
+    }
+}
+
+/// The apps `held` and `part` still ran when their node was killed. Their binaries are not there.
+#[test]
+fn a_held_app_a_replaced_part_and_a_failed_app_of_the_sixth_release_are_kept() {
+    let mut cluster = Cluster::new(NODE, 1);
+    let node = cluster.add();
+    unpack("200734c2/masters", &cluster.path(""));
+    unpack("events-finished", &cluster.path("expected"));
+    fs::rename(cluster.path("node"), cluster.data(node)).expect("the fixture has a node");
+    cluster.start_node(node);
+    cluster.wait_for("the node is ready", |cluster| cluster.is_ready(node));
+    let failed = cluster.app(AppId(1)).outcome;
+    let says = |reason: &String| reason.contains("could not be processed by `parse`");
+    assert!(matches!(&failed, Some(AppOutcome::Failed { reason }) if says(reason)), "{failed:?}");
+    let part = cluster.app(AppId(4)).spec.part().expect("a part was replaced");
+    assert_eq!(Vec::from_iter(part.processors), ["words"]);
+
+    let update = |cluster: &mut Cluster, app: &str, rate: &str| {
+        let out = format!("out/{app}");
+        let own = ["--events=20000", "--key-groups=8", "--rate", rate, "--out", &out];
+        let said = gear(cluster, "update", &[&[app, "--json", JOB, "--"], &own[..]].concat());
+        let said: serde_json::Value = serde_json::from_str(&said).expect("it is JSON");
+        AppId(said["app"].as_u64().expect("it has a number"))
+    };
+    let held = update(&mut cluster, "held", "4");
+    let range = cluster.app(held).spec.range().expect("it scales itself");
+    assert_eq!((range.min, range.max), (1, 3));
+    assert_eq!(cluster.request(&ClientRequest::Held), Reply::Held([held].into()));
+
+    for app in ["held", "part"] {
+        let last = update(&mut cluster, app, "0");
+        assert_eq!(cluster.outcome(last), AppOutcome::Finished, "{}", cluster.logs());
+        for sink in ["minutes", "regular", "texts", "total", "windows", "words"] {
+            let expected = lines(&cluster.path("expected/out").join(sink));
+            let found = lines(&cluster.path("out").join(app).join(sink));
+            assert!(!expected.is_empty() && found == expected, "{sink} of {app}");
         }
     }
 }

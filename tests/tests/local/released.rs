@@ -24,6 +24,7 @@ mod pages;
 
 const JOB: &str = env!("CARGO_BIN_EXE_job_released");
 const LARGE: &str = env!("CARGO_BIN_EXE_job_released_large");
+const LONG_KEYS: &str = env!("CARGO_BIN_EXE_job_released_long_keys");
 const PAGES: &str = env!("CARGO_BIN_EXE_job_released_pages");
 const STAGED: &str = env!("CARGO_BIN_EXE_job_released_staged");
 const OPERATORS: &str = env!("CARGO_BIN_EXE_job_operators");
@@ -240,7 +241,16 @@ fn pages_followed_files_and_the_quarantine_of_the_fifth_release_continue() {
 
 #[test]
 fn staged_parquet_rows_of_the_fifth_release_are_delivered_despite_kills_inside_blocks() {
-    let (room, mut dice) = (room(STAGED, "1bc25d99/staged"), gear_tests::process::Dice::new());
+    deliver_staged_parquet("1bc25d99/staged");
+}
+
+#[test]
+fn staged_parquet_pages_of_the_sixth_release_are_delivered_despite_kills() {
+    deliver_staged_parquet("200734c2/staged");
+}
+
+fn deliver_staged_parquet(fixture: &str) {
+    let (room, mut dice) = (room(STAGED, fixture), gear_tests::process::Dice::new());
     for slow in [&["--slow"][..], &[], &[]] {
         let job = room.start(&[slow, &["--parallelism=2", "--epoch-interval=20ms"]].concat());
         std::thread::sleep(std::time::Duration::from_millis(dice.below(300)));
@@ -255,6 +265,28 @@ fn staged_parquet_rows_of_the_fifth_release_are_delivered_despite_kills_inside_b
         numbers.sort_unstable();
         assert!(numbers.iter().copied().eq(0..20_000_u64), "{folder} has {}", numbers.len());
     }
+}
+
+/// The fixture has snapshots 7 and 8, a position 9 in a log, and file sinks 2.
+#[test]
+fn long_keys_and_a_followed_log_of_the_sixth_release_continue() {
+    let room = room(LONG_KEYS, "200734c2/long-keys");
+    let later: String = (2_000..4_000).map(|number| format!("{number}\n")).collect();
+    let log = OpenOptions::new().append(true).open(room.path("numbers.log"));
+    log.and_then(|mut log| log.write_all(later.as_bytes())).expect("the log can grow");
+    let mut job = room.start(&["--parallelism=3", "--memory=64M"]);
+    let has_all = job.wait_until(|| visible(&room, "out/paged").len() >= 4);
+    assert!(has_all, "{}", job.kill().err);
+    job.interrupt();
+    job.wait().says(&["goes on from epoch"]);
+    let numbers = |folder| {
+        let mut found: Vec<u64> = room.lines(folder).iter().flat_map(|it| it.parse()).collect();
+        found.sort_unstable();
+        found
+    };
+    assert_eq!(numbers("out/numbers"), Vec::from_iter(0..4_000));
+    assert_eq!(numbers("out/small"), Vec::from_iter((0..2_000).map(|key| 2 * key + 2_000)));
+    assert_eq!(numbers("out/paged"), [1_998_000, 1_999_000, 2_000_000, 2_001_000]);
 }
 
 #[test]
