@@ -262,9 +262,6 @@ pub const SNAPSHOT_CHAIN_MAX: usize = 12;
 /// The same for a large state that changes little. To write it as a whole takes much longer than to
 /// read a few more small objects after a restart.
 pub const SNAPSHOT_CHAIN_LARGE_MAX: usize = 60;
-/// The size from which earlier versions merged the objects of a state.
-#[deprecated(note = "states of all sizes are stored in the same way")]
-pub const SNAPSHOT_LARGE_BYTES: u64 = 32 * 1_024 * 1_024;
 /// The last objects of a state are merged when there are too many, so that it need not be written
 /// as a whole. The task keeps their contents, up to this many bytes together.
 pub const SNAPSHOT_MERGED_BYTES: usize = 8 * 1_024 * 1_024;

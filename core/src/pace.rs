@@ -105,8 +105,3 @@ pub struct LeadLimit {
     /// The lead in bytes from which the task pauses partitions.
     pub(crate) allowance: u64,
 }
-
-#[deprecated(note = "renamed to `SourceStanding`")]
-pub type Standing = SourceStanding;
-#[deprecated(note = "renamed to `LeadLimit`")]
-pub type Limit = LeadLimit;

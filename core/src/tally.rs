@@ -76,9 +76,6 @@ impl<C: Ord> Tally<C> {
     }
 }
 
-#[deprecated(note = "renamed to `DueWarning`")]
-pub type Due = DueWarning;
-
 #[cfg(test)]
 mod tests {
     use alloc::string::ToString;

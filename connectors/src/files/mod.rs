@@ -72,9 +72,6 @@ pub const UNAVAILABLE_POLL: std::time::Duration = std::time::Duration::from_mill
 /// Interval at which a source says that it still waits for files that are unavailable. The first
 /// notice comes later than a name node needs to restart.
 pub const UNAVAILABLE_NOTICE_EVERY: std::time::Duration = std::time::Duration::from_secs(300);
-/// The earlier name of [`UNAVAILABLE_NOTICE_EVERY`], after which a source used to fail.
-#[deprecated(note = "a source waits without a limit; use `UNAVAILABLE_NOTICE_EVERY`")]
-pub const UNAVAILABLE_MAX: std::time::Duration = UNAVAILABLE_NOTICE_EVERY;
 /// Bytes that a sink collects before it requests a write: amortises the request.
 #[doc(hidden)]
 pub const WRITE_BYTES: usize = 256 * 1_024;

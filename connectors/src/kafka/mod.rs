@@ -19,15 +19,6 @@ use std::sync::Arc;
 
 use gear_core::api::Driver;
 
-/// The earlier name of [`OffsetSpec`].
-#[doc(hidden)]
-#[deprecated(note = "use `OffsetSpec`")]
-pub type Place = OffsetSpec;
-/// The earlier name of [`FoundOffset`].
-#[doc(hidden)]
-#[deprecated(note = "use `FoundOffset`")]
-pub type Found = FoundOffset;
-
 pub use error::KafkaError;
 pub use port::{
     Batch, CONSUMERS, Consumer, Consumers, Entry, Event, Fetch, FoundOffset, NO_TIMESTAMP,

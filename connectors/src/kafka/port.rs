@@ -273,21 +273,6 @@ impl Batch {
         self.entries.push(Entry { number, offset, timestamp, begin, key, value, headers });
     }
 
-    /// Appends a record, like [`Self::append`].
-    ///
-    /// # Panics
-    /// As [`Self::append`].
-    #[deprecated(note = "use `append`, which takes number, offset and timestamp one by one")]
-    pub fn push(
-        &mut self,
-        (number, offset, timestamp): (u32, u64, i64),
-        key: Option<&[u8]>,
-        value: Option<&[u8]>,
-        headers: impl FnOnce(&mut Vec<u8>) -> bool,
-    ) {
-        self.append(number, offset, timestamp, key, value, headers);
-    }
-
     /// Largest record in bytes: Kafka's lengths are signed 32-bit numbers.
     pub const RECORD_BYTES_MAX: usize = i32::MAX as usize;
 

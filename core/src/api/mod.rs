@@ -45,7 +45,3 @@ pub use crate::request::{
     AnswerFuture, Answering, Blob, BlockingCall, IoError, IoErrorKind, IoRequest, KeptConnection,
     Question, Service,
 };
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `KeptConnection`")]
-pub use self::KeptConnection as Kept;

@@ -688,6 +688,3 @@ pub(super) fn send(executor: ExecutorId, message: Message) -> Effect {
 pub(super) fn notice(level: Level, text: String, out: &mut Vec<Effect>) {
     out.push(Effect::Notice(Notice { level, text }));
 }
-
-#[deprecated(note = "renamed to `AppTimer`")]
-pub use self::AppTimer as Timer;

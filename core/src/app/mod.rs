@@ -43,8 +43,6 @@ pub use job::{SourceError, plan_job};
 pub use master::{AppMaster, AppTimer};
 pub use outcome::{AppProgress, Failure, OpenEpoch, Outcome};
 pub use previous_runs::{EarlierRuns, FindOutput, NextRun, RerunRefusal};
-#[allow(deprecated)]
-pub use regions::HEALTHY_AFTER;
 pub use regions::{
     FIRST_OUTAGE_MAX, FIRST_RETRIES_MAX, OUTAGE_BACKOFF_MAX, OUTAGE_MAX, RETRY_BACKOFF_MAX,
     RETRY_BACKOFF_MIN, TASK_RETRIES_MAX,
@@ -57,24 +55,3 @@ pub use crate::checkpoint::plan::{self, AppPlan, Guarantee, Placement, Processor
 pub use crate::metrics::Stage;
 
 pub use crate::compat::{ENDED_MEANWHILE, ONLY_BY_RESTART};
-
-/// The older name of [`QuarantineRequest`].
-#[deprecated(note = "renamed to `QuarantineRequest`")]
-pub type Leave = QuarantineRequest;
-/// The older name of [`QuarantineResult`].
-#[deprecated(note = "renamed to `QuarantineResult`")]
-pub type Left = QuarantineResult;
-/// The older name of [`QuarantineReply`].
-#[deprecated(note = "renamed to `QuarantineReply`")]
-pub type Gone = QuarantineReply;
-
-#[deprecated(note = "renamed to `AppProgress`")]
-pub type Status = AppProgress;
-#[deprecated(note = "renamed to `SavepointResult`")]
-pub type Made = SavepointResult;
-#[deprecated(note = "renamed to `RescaleResult`")]
-pub type Scaled = RescaleResult;
-#[deprecated(note = "renamed to `AppTimer`")]
-pub use self::AppTimer as Timer;
-#[deprecated(note = "renamed to `RerunRefusal`")]
-pub use self::RerunRefusal as Refused;

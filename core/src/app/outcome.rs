@@ -118,6 +118,3 @@ pub struct OpenEpoch {
     /// The tasks that have not reported; empty if the epoch is being written.
     pub waiting: Vec<TaskId>,
 }
-
-#[deprecated(note = "renamed to `AppProgress`")]
-pub type Status = AppProgress;

@@ -35,9 +35,6 @@ const _: () = assert!(
     FAILURES_BEFORE_MOVE.len() as u32 <= RESTARTS_MAX / 4,
     "the app fails with the reason of the task, and not because of its executors"
 );
-/// The time after which earlier failures of a region were forgotten.
-#[deprecated(note = "progress lets a region forget its failures")]
-pub const HEALTHY_AFTER: Duration = Duration::from_secs(30);
 /// Wait before a region is deployed again after its first failure. It doubles with each further
 /// one.
 pub const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(100);

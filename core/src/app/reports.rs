@@ -214,11 +214,6 @@ impl From<&crate::app::Outcome> for AppOutcome {
     }
 }
 
-#[deprecated(note = "renamed to `MasterReports`")]
-pub type Reports = MasterReports;
-#[deprecated(note = "renamed to `OrderChange`")]
-pub use self::OrderChange as Change;
-
 #[cfg(test)]
 mod tests {
     use alloc::vec;

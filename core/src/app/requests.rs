@@ -138,12 +138,6 @@ impl<F: Faults> AppMaster<F> {
         self.replays.take_replies()
     }
 
-    /// The older name of [`Self::quarantine_replies`].
-    #[deprecated(note = "renamed to `quarantine_replies`")]
-    pub fn gone(&mut self) -> Vec<QuarantineReply> {
-        self.quarantine_replies()
-    }
-
     /// Gives processors, by their names, other numbers of tasks. [`Self::scaled`] returns the
     /// result under `id`. The caller has checked that the job can run with these numbers.
     pub fn scale(

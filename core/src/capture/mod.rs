@@ -158,6 +158,3 @@ impl Capture {
         self.record.is_some() == self.epoch().is_some() && self.inputs.values().all(has_partitions)
     }
 }
-
-#[deprecated(note = "renamed to `CaptureEnd`")]
-pub use self::CaptureEnd as Stop;

@@ -22,16 +22,3 @@ pub use versions::{Version, Versions};
 
 #[cfg(test)]
 mod tests;
-
-#[deprecated(note = "renamed to `DescribedJob`")]
-pub type Job = DescribedJob;
-#[deprecated(note = "renamed to `StreamTypes`")]
-pub type Streams = StreamTypes;
-#[deprecated(note = "renamed to `UpdateFacts`")]
-pub type Facts = UpdateFacts;
-#[deprecated(note = "renamed to `UpdateScope`")]
-pub use self::UpdateScope as Replaces;
-#[deprecated(note = "renamed to `SavedStates`")]
-pub type Saved = SavedStates;
-#[deprecated(note = "renamed to `ChangeRefusal`")]
-pub use self::ChangeRefusal as Refusal;

@@ -129,9 +129,6 @@ pub(super) fn floor(records: &Records) -> LogNumber {
     floors.max().unwrap_or_default()
 }
 
-#[deprecated(note = "renamed to `DamagedRecord`")]
-pub type Damaged = DamagedRecord;
-
 #[cfg(test)]
 mod tests {
     use super::super::record::{AttemptRecord, ClosedRecord, Fence, Identity};

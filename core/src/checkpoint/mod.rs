@@ -21,11 +21,3 @@ pub use record::{EpochRecord, Identity, Record, TaskKey};
 pub use recovery::RecoveryError;
 pub(crate) use requests::LANES;
 pub use retention::Retention;
-
-// The paths that these modules had in earlier releases.
-#[doc(hidden)]
-pub use self::{quarantine as aside, savepoint::of_ended_app as ended};
-
-/// The older name of [`QuarantineIndex`].
-#[deprecated(note = "renamed to `QuarantineIndex`")]
-pub type Aside = QuarantineIndex;

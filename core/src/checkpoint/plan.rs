@@ -329,9 +329,6 @@ pub enum Guarantee {
     AtMostOnce,
 }
 
-#[deprecated(note = "renamed to `RestoreHooks`")]
-pub type Heirs = RestoreHooks;
-
 #[cfg(test)]
 mod tests {
     use alloc::vec;

@@ -28,10 +28,6 @@ pub struct QuarantineIndex {
     gone: BTreeMap<String, BTreeMap<Epoch, Epoch>>,
 }
 
-/// The older name of [`QuarantineIndex`].
-#[deprecated(note = "renamed to `QuarantineIndex`")]
-pub type Aside = QuarantineIndex;
-
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct EpochSpan {
     /// All objects up to this epoch have left for ever. A very late write of the store must not

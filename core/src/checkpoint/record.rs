@@ -360,9 +360,6 @@ pub fn number_of(name: &str) -> Option<LogNumber> {
     (number.0 <= LOG_NUMBER_MAX && object_name(number) == name).then_some(number)
 }
 
-#[deprecated(note = "renamed to `ClosedRecord`")]
-pub use self::ClosedRecord as Closed;
-
 #[cfg(test)]
 mod tests {
     use alloc::vec;

@@ -406,9 +406,6 @@ fn pending_of(index: u32, parallelism: u32, old: &[&TaskSnapshot]) -> Vec<Pendin
     ours.map(sink_state).collect()
 }
 
-#[deprecated(note = "renamed to `RestoreChoice`")]
-pub type Choice = RestoreChoice;
-
 #[cfg(test)]
 mod tests {
     use alloc::format;

@@ -642,11 +642,3 @@ pub struct WorkerStatus {
     /// The processes that are placed there or still run there, as the leader last heard.
     pub processes: BTreeMap<ProcessId, ProcessState>,
 }
-
-#[deprecated(note = "renamed to `ClientRequest`")]
-pub use self::ClientRequest as Request;
-#[deprecated(note = "renamed to `DesiredState`")]
-pub use self::DesiredState as Wish;
-
-#[deprecated(note = "renamed to `ReplacedPart`")]
-pub use self::ReplacedPart as Part;

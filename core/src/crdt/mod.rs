@@ -68,6 +68,3 @@ impl<T: Lattice + Clone> Lattice for Option<T> {
         }
     }
 }
-
-#[deprecated(note = "renamed to `GrowOnlyCounter`")]
-pub use self::GrowOnlyCounter as Grow;

@@ -245,6 +245,3 @@ impl fmt::Display for GraphDiff {
         })
     }
 }
-
-#[deprecated(note = "renamed to `StreamRouting`")]
-pub type Travel = StreamRouting;

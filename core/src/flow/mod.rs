@@ -10,15 +10,3 @@ pub mod outputs;
 pub mod state;
 
 pub use crate::batch;
-
-// The paths that these modules had in earlier releases.
-#[doc(hidden)]
-pub use self::{
-    chain::{push, segment, stages, tail},
-    logic::{sink, source},
-    operators::aggregate::{self, combined, mergeable as merging},
-    operators::join::interval as join,
-    operators::window::{self, gaps as session, triggers as early},
-    operators::{low_level as operator, process},
-    outputs::dead_letters as letters,
-};

@@ -270,13 +270,6 @@ impl fmt::Display for Peer {
     }
 }
 
-#[deprecated(note = "renamed to `ConnectionPurpose`")]
-pub use self::ConnectionPurpose as Purpose;
-#[deprecated(note = "renamed to `PeerStanding`")]
-pub use self::PeerStanding as Standing;
-#[deprecated(note = "renamed to `AcceptRules`")]
-pub type Door = AcceptRules;
-
 #[cfg(test)]
 mod tests {
     use alloc::format;

@@ -442,8 +442,3 @@ fn bytes_of(chain: &[ObjectRef], of_ssts: bool) -> u64 {
     let objects = chain.iter().filter(|object| is_sst_file(&object.name) == of_ssts);
     objects.fold(0, |all, object| all.saturating_add(object.len))
 }
-
-#[deprecated(note = "renamed to `LookupGroup`")]
-pub use self::LookupGroup as Group;
-#[deprecated(note = "renamed to `LookupStep`")]
-pub use self::LookupStep as Step;

@@ -238,11 +238,6 @@ fn join_heard(me: &Candidate, heard: &[GossipedNode]) -> Option<FoundingStep> {
     })
 }
 
-#[deprecated(note = "renamed to `GossipedNode`")]
-pub type Heard = GossipedNode;
-#[deprecated(note = "renamed to `FoundingStep`")]
-pub use self::FoundingStep as Step;
-
 #[cfg(test)]
 mod tests {
     use alloc::vec;

@@ -324,9 +324,6 @@ impl Replicated for State {
     }
 }
 
-#[deprecated(note = "renamed to `WorkerIncarnation`")]
-pub type Place = WorkerIncarnation;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -380,9 +380,6 @@ impl fmt::Display for ShellWord<'_> {
     }
 }
 
-#[deprecated(note = "renamed to `KeptConnection`")]
-pub use self::KeptConnection as Kept;
-
 #[cfg(test)]
 mod tests {
     use super::*;

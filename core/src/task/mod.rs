@@ -693,6 +693,3 @@ impl<F: Faults> Task<F> {
         self.snapshots.add_quarantined(entries).map_err(TaskError::lasting)
     }
 }
-
-#[deprecated(note = "renamed to `StepOutcome`")]
-pub use self::StepOutcome as Turn;

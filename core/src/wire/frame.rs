@@ -379,11 +379,6 @@ fn u64_at(header: &[u8; HEADER_BYTES], at: usize) -> u64 {
     u64::from_le_bytes(bytes)
 }
 
-#[deprecated(note = "renamed to `OutgoingFrame`")]
-pub type Framed = OutgoingFrame;
-#[deprecated(note = "renamed to `IncomingFrame`")]
-pub type Announced = IncomingFrame;
-
 #[cfg(test)]
 mod tests {
     use alloc::string::ToString;

@@ -16,6 +16,3 @@ pub use frame::{FrameError, FrameHeader, FrameKind};
 pub use item::{ItemError, encode_item, item_of};
 pub use message::{MessageError, decode_message, encode_message, message_kind};
 pub use stream::{Decoder, StreamError, WireEntry};
-
-#[deprecated(note = "renamed to `WireEntry`")]
-pub use self::WireEntry as Entry;

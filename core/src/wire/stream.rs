@@ -343,9 +343,6 @@ pub(super) fn take<'a>(input: &mut &'a [u8], most: usize) -> &'a [u8] {
     part
 }
 
-#[deprecated(note = "renamed to `WireEntry`")]
-pub use self::WireEntry as Entry;
-
 #[cfg(test)]
 mod tests {
     use alloc::vec;

@@ -362,6 +362,3 @@ impl<F: Faults> Worker<F> {
         }
     }
 }
-
-#[deprecated(note = "renamed to `WorkerTimer`")]
-pub use self::WorkerTimer as Timer;

@@ -45,11 +45,6 @@ pub use topic::{Described, TopicSettings};
 use super::settings::{ClientSettings, SettingError};
 use crate::faults::{Faults, NoFaults};
 
-/// The earlier name of [`SinkProgress`].
-#[doc(hidden)]
-#[deprecated(note = "use `SinkProgress`")]
-pub type Before = SinkProgress;
-
 /// Default size, in bytes, of a segment: the records that are stored, sent and fetched together.
 pub const SEGMENT_BYTES: usize = crate::kit::sink::batches::SEGMENT_BYTES;
 /// How many bytes of output a task keeps in memory by default, in addition to the copy in the

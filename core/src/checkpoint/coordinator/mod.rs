@@ -253,12 +253,6 @@ impl Coordinator {
         self.advance(now, out);
     }
 
-    /// The older name of [`Self::start_epoch_now`].
-    #[deprecated(note = "renamed to `start_epoch_now`")]
-    pub fn hurry(&mut self, now: Time, out: &mut Vec<CoordinatorStep>) {
-        self.start_epoch_now(now, out);
-    }
-
     /// How many epochs are not yet committed.
     #[must_use]
     pub fn in_flight(&self) -> usize {
@@ -664,16 +658,3 @@ pub enum DeadlineCause {
     /// The oldest epoch is old enough to be reported to the user.
     Age,
 }
-
-#[deprecated(note = "renamed to `AppEnding`")]
-pub type Ending = AppEnding;
-#[deprecated(note = "renamed to `CoordinatorStep`")]
-pub use self::CoordinatorStep as Step;
-#[deprecated(note = "renamed to `CollectedEpoch`")]
-pub type Collected = CollectedEpoch;
-#[deprecated(note = "renamed to `SlowEpoch`")]
-pub type Aged = SlowEpoch;
-#[deprecated(note = "renamed to `CoordinatorConfig`")]
-pub type Config = CoordinatorConfig;
-#[deprecated(note = "renamed to `DeadlineCause`")]
-pub use self::DeadlineCause as Cause;

@@ -517,8 +517,3 @@ impl SavepointRestore {
         }
     }
 }
-
-#[deprecated(note = "renamed to `SavepointWriter`")]
-pub type Making = SavepointWriter;
-#[deprecated(note = "renamed to `SavepointRestore`")]
-pub type Beginning = SavepointRestore;

@@ -74,10 +74,6 @@ pub enum ReplayOutcome {
     Unread,
 }
 
-/// The older name of [`ReplayOutcome`].
-#[deprecated(note = "renamed to `ReplayOutcome`")]
-pub type Entered = ReplayOutcome;
-
 /// The record of a quarantine entry; none if it is of another type.
 pub(crate) fn view_of<T: Record>(entry: &Quarantined) -> Option<T::View<'_>> {
     if entry.record != type_name::<T>() {

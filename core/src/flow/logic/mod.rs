@@ -503,8 +503,3 @@ pub struct TaskInfo {
 /// Makes the logic of one task.
 pub type Factory =
     alloc::sync::Arc<dyn Fn(&TaskInfo, Outputs) -> alloc::boxed::Box<dyn Logic> + Send + Sync>;
-
-#[deprecated(note = "renamed to `PollResult`")]
-pub use self::PollResult as Polled;
-#[deprecated(note = "renamed to `SnapshotOutline`")]
-pub type Captured = SnapshotOutline;

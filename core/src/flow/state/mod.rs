@@ -53,12 +53,3 @@ pub use snapshot::{
 pub use source::{Page, SourceState};
 pub(crate) use table::AHEAD;
 pub use table::{Cursor, EntryId, Table};
-
-/// The names that [`lsm`] had in the release 137cd92b.
-#[deprecated(note = "use `lsm`")]
-pub mod layers {
-    pub use super::lsm::{
-        ExternalEntry as Found, ExternalReader as Outside, LSM_VERSION as LAYERS_VERSION,
-        LSM_VERSION_SINCE as LAYERS_VERSION_SINCE, is_lsm as is_layered, is_sst_file as is_part,
-    };
-}

@@ -642,6 +642,3 @@ impl<S: Replicated, F: Faults> Quorum<S, F> {
         }
     }
 }
-
-#[deprecated(note = "renamed to `UnfitDisk`")]
-pub use self::UnfitDisk as Unfit;

@@ -30,10 +30,6 @@ pub struct NodeProperties {
     pub started: SystemTime,
 }
 
-/// The former name of [`NodeProperties`].
-#[deprecated(note = "use `NodeProperties`")]
-pub type Here = NodeProperties;
-
 /// The node that serves REST.
 #[async_trait]
 pub trait Backend: Send + Sync + 'static {

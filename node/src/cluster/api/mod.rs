@@ -47,13 +47,6 @@ pub const BODY_BYTES_MAX: usize = 256 * 1024;
 /// the quarantine, and another parallelism.
 pub const SAVEPOINT_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// The former name of [`NodeProperties`].
-#[deprecated(note = "use `NodeProperties`")]
-pub type Here = NodeProperties;
-/// The former name of [`RestServer`].
-#[deprecated(note = "use `RestServer`")]
-pub type Served = RestServer;
-
 /// The handle that all handlers share. It asks the masters, and leads to the parts of the server,
 /// each of which keeps its state to itself.
 #[derive(Clone)]

@@ -109,10 +109,6 @@ impl CertificateFiles {
     }
 }
 
-/// The former name of [`CertificateFiles`].
-#[deprecated(note = "use `CertificateFiles`")]
-pub type Made = CertificateFiles;
-
 /// Creates an authority: `ca.pem`, which every node and client needs, and `ca.key`, which is only
 /// needed to create certificates and should not be stored on any node.
 ///

@@ -11,10 +11,6 @@ pub use exposure::{Exposure, ExposureError, Listening};
 pub use own::{CertificateExpiry, OwnError};
 pub use tokens::{Access, ClusterKey, NodeToken, Principal, Role, TokenError, TokenFile};
 
-/// The former name of [`CertificateExpiry`].
-#[deprecated(note = "use `CertificateExpiry`")]
-pub type Ends = CertificateExpiry;
-
 /// The bytes of a hexadecimal text; none if it is not valid.
 pub(crate) fn unhex(text: &str) -> Option<Vec<u8>> {
     hex::decode(text).ok()

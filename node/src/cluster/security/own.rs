@@ -116,10 +116,6 @@ pub struct CertificateExpiry {
     pub authority: SystemTime,
 }
 
-/// The former name of [`CertificateExpiry`].
-#[deprecated(note = "use `CertificateExpiry`")]
-pub type Ends = CertificateExpiry;
-
 impl CertificateExpiry {
     /// Warnings for the operator about certificates that expire soon or have expired.
     #[must_use]

@@ -9,7 +9,6 @@ use gear_core::control::{AppSpec, LaunchOrder, Resources};
 use gear_core::dsl::Job;
 use gear_core::executor::Program;
 use gear_core::id::ProcessorId;
-use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::task::{QuarantinePolicy, TaskOptions};
 use gear_core::time::Duration;
 
@@ -31,12 +30,6 @@ pub trait Jobs: Work {
     fn job_for(&self, process: u64, order: &LaunchOrder) -> Result<Job, String> {
         let _ = order;
         self.job(process)
-    }
-
-    /// Key groups of the apps: the job's graph has their number.
-    #[deprecated(note = "the graph of `Jobs::job` has the number of key groups")]
-    fn key_groups(&self) -> u32 {
-        KEY_GROUPS_DEFAULT
     }
 
     /// The processors that follow the number of executors, if the app has a range.

@@ -517,15 +517,6 @@ where
     }
 }
 
-#[deprecated(note = "renamed to `ListAggregator`")]
-pub use self::ListAggregator as Gather;
-#[deprecated(note = "renamed to `MergingAggregator`")]
-pub use self::MergingAggregator as Merging;
-#[deprecated(note = "renamed to `RecordList`")]
-pub use self::RecordList as Gathered;
-#[deprecated(note = "renamed to `WindowAggregator`")]
-pub use self::WindowAggregator as Shown;
-
 #[cfg(test)]
 mod tests {
     use super::*;

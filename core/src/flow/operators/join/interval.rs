@@ -529,6 +529,3 @@ where
         })
     }
 }
-
-#[deprecated(note = "renamed to `JoinResults`")]
-pub use self::JoinResults as Matching;

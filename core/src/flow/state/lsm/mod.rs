@@ -294,8 +294,3 @@ impl LsmTree {
         self.enforce_budget();
     }
 }
-
-#[deprecated(note = "renamed to `ExternalReader`")]
-pub type Outside = ExternalReader;
-#[deprecated(note = "renamed to `ExternalEntry`")]
-pub type Found = ExternalEntry;
