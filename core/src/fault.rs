@@ -191,8 +191,6 @@ pub enum Fault {
     AnnounceBeforeStored,
     /// A node with an empty data folder founds a cluster before it can have heard of one.
     FoundWithoutListening,
-    /// An executor sends receipts whatever the protocol of its peer is.
-    ReceiptsToAnyVersion,
     /// The segments and writes of a sink do not shrink with its memory.
     SinksIgnoreBudget,
     /// Records wait for a whole backlog of wall-clock timers.

@@ -99,8 +99,6 @@ pub const RECORD_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 /// Largest message on a connection: a whole deployment, or the whole state of the masters. A source
 /// needs about 100 bytes for each file.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1_024 * 1_024;
-/// The same for a process of version 2 of the protocol, which closes a connection that has more.
-pub const MESSAGE_BYTES_MAX_V2: usize = 16 * 1_024 * 1_024;
 /// Largest message from a peer that has not said yet who it is. A hello has about 100 bytes.
 pub const HANDSHAKE_BYTES_MAX: usize = 4 * 1_024;
 /// Most executors of an app. Its app master has a link with each, and its orders list them all.
@@ -247,7 +245,7 @@ pub const LAST_EPOCH_WAIT: Duration = Duration::from_secs(5);
 /// Committed epochs whose objects are kept: the last, and one more to fall back to.
 pub const EPOCHS_RETAINED: usize = 2;
 /// Fences and *Closed* records below the floor that stay in the commit log: those of at least eight
-/// app masters. App masters of the releases rely on the fence of their successor.
+/// app masters. An app master that was replaced stops at the fence of its successor.
 pub(crate) const FENCES_RETAINED: usize = 16;
 /// A fence outlives this time, because eight app masters cannot start, one after the other, and
 /// commit within it. An app master that has not written for longer looks whether it still leads.
@@ -366,6 +364,9 @@ pub const REFUSALS_TOLD_MAX: usize = 32;
 /// Most messages that wait for a control connection. The oldest is dropped, because all are
 /// repeated.
 pub const CONTROL_QUEUE_MAX: usize = 64;
+/// A longer message does not wait for a control connection, which bounds the memory of that queue.
+/// Shorter messages open the connection, and the sender repeats the long one.
+pub(crate) const CONTROL_QUEUED_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 /// After this silence on a control connection, the side that dialled sends a ping.
 pub const PING_INTERVAL: Duration = Duration::from_millis(500);
 /// After this silence, a control connection is dialled again, because it can break without a sign.

@@ -281,7 +281,7 @@ pub enum Message {
         edges: Vec<Edge>,
     },
     /// App master to executor: as `Replay`, but only for the records of one group. All others stay
-    /// in the quarantine. An executor knows this since version 8 of the protocol.
+    /// in the quarantine.
     ReplayGroup {
         /// The app master's term.
         term: AppTerm,
@@ -297,32 +297,27 @@ pub enum Message {
         drops: bool,
     },
     /// App master to executor: the next version of the app reads the state of these tasks in
-    /// advance. So they put off full snapshots for a while. An executor knows this since version 9
-    /// of the protocol.
+    /// advance. So they put off full snapshots for a while.
     Successor {
         /// The app master's term.
         term: AppTerm,
     },
     /// Executor to app master: whether its memory is short, and how far its sources are in event
-    /// time. An app master knows this since version 12 of the protocol.
+    /// time.
     Progress(PaceReport),
-    /// App master to executor: how far its sources may be ahead of the others. An executor knows
-    /// this since version 12 of the protocol.
+    /// App master to executor: how far its sources may be ahead of the others.
     Pace {
         /// The app master's term.
         term: AppTerm,
         /// The limits.
         order: PaceOrder,
     },
-    /// Executor to app master, again and again: what it cannot reach. An app master knows this
-    /// since version 13 of the protocol.
+    /// Executor to app master, again and again: what it cannot reach.
     Complaints(Vec<Complaint>),
     /// Executor to executor, against the stream: what the readers of these channels have processed.
-    /// A link makes it from their `Credit`. An executor knows this since version 13 of the
-    /// protocol.
+    /// A link makes it from their `Credit`.
     Receipts(Vec<Receipt>),
-    /// App master to executor: send the last records of a sink. An executor knows this since
-    /// version 14 of the protocol.
+    /// App master to executor: send the last records of a sink.
     AskTail {
         /// The app master's term.
         term: AppTerm,

@@ -25,9 +25,6 @@ use serde::{Deserialize, Serialize};
 use crate::id::{Attempt, TaskId};
 use crate::time::EventTime;
 
-/// The first version of the protocol that has [`PaceReport`] and [`PaceOrder`].
-pub(crate) const PACE_SINCE: u16 = 12;
-
 /// What an executor tells its app master. Each report replaces the one before.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -23,7 +23,7 @@ impl ProgressMark {
     /// also commit while a task waits for the record at which it fails, or while a sink cannot make
     /// its output visible.
     pub(crate) fn is_progress_since(self, before: Self) -> bool {
-        // App masters of earlier versions never say how many records were read.
+        // A leader that has had no report does not know how many records were read.
         let has_read =
             before.records.is_none_or(|before| self.records.is_some_and(|now| now != before));
         let has_results = has_read && self.visible > before.committed;

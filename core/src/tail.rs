@@ -15,8 +15,6 @@ use crate::api::record::Record;
 use crate::batch::Batch;
 use crate::time::{EventTime, WallTime};
 
-/// The first version of the protocol with requests for these records.
-pub const TAIL_SINCE: u16 = 14;
 /// How many records of a sink are shown: they fill a screen.
 const RECORDS_MAX: usize = 20;
 /// How many bytes of each are shown. Much longer texts make a browser slow.

@@ -1,5 +1,5 @@
-//! Prints messages as the first release writes them, for `tests/fixtures/released/messages.txt`.
-//! `tests/upgrade/fixtures` runs it with that release.
+//! Prints handshakes and states of the masters as a release writes them, for the files
+//! `messages.txt` in `tests/fixtures/released`.
 //!
 //! Each line has the name of a type and the bytes of a value. The values are drawn: random bytes
 //! are decoded, and those that are a value are kept if they reach a variant that no line before
@@ -8,8 +8,6 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use gear_node::core::control::{ControlMessage, LaunchOrder};
-use gear_node::core::host::process::{Answer, Command};
 use gear_node::core::link::handshake::{Hello, Refusal, Welcome};
 use gear_node::core::master::state::State;
 use serde::Serialize;
@@ -24,10 +22,6 @@ fn main() {
     print::<Hello>("Hello");
     print::<Welcome>("Welcome");
     print::<Refusal>("Refusal");
-    print::<ControlMessage>("ControlMessage");
-    print::<LaunchOrder>("LaunchOrder");
-    print::<Command>("Command");
-    print::<Answer>("Answer");
     print::<State>("State");
 }
 

@@ -27,8 +27,6 @@ pub(super) struct SourcePacing {
     reports: BTreeMap<ExecutorId, PaceReport>,
     /// The last order to each executor, unless it was empty.
     orders: BTreeMap<ExecutorId, PaceOrder>,
-    /// Executors of an earlier version of Gear. Their sources neither wait nor count.
-    exempt: BTreeSet<ExecutorId>,
     /// For state whose sources wait for a partition without records: its watermark, and since when.
     stalls: BTreeMap<ProcessorId, (EventTime, Time)>,
     /// The sources of which the user was warned, because they stalled, or are not in time order.
@@ -47,11 +45,6 @@ struct PacedSources<'a> {
 }
 
 impl SourcePacing {
-    /// This executor cannot read orders about the pace of sources.
-    pub(super) fn exempt_executor(&mut self, executor: ExecutorId) {
-        self.exempt.insert(executor);
-    }
-
     /// Keeps the report of an executor, and warns of partitions that are not in time order.
     pub(super) fn add_report(
         &mut self,
@@ -88,7 +81,7 @@ impl SourcePacing {
     ) {
         let mut reports = core::mem::take(&mut self.reports);
         reports.retain(|_, report| keep_current(tasks, report));
-        let groups = self.groups(plan, tasks, &reports);
+        let groups = Self::groups(plan, tasks, &reports);
         self.warn_of_stalls(now, plan, &groups, out);
         let orders = pace_orders(plan, tasks, &groups);
         self.reports = reports;
@@ -96,7 +89,6 @@ impl SourcePacing {
     }
 
     fn groups<'a>(
-        &self,
         plan: &AppPlan,
         tasks: &DeployedTasks,
         reports: &'a BTreeMap<ExecutorId, PaceReport>,
@@ -114,10 +106,8 @@ impl SourcePacing {
         }
         let standings = reports.values().flat_map(|report| &report.sources);
         let standings = standings.map(|(task, _, it)| (*task, it)).collect_map();
-        let takes_part = |task: &TaskId| {
-            let is_heard = |executor| !self.exempt.contains(executor);
-            tasks.attempts.contains_key(task) && tasks.placement.get(task).is_some_and(is_heard)
-        };
+        let takes_part =
+            |task: &TaskId| tasks.attempts.contains_key(task) && tasks.placement.contains_key(task);
         for group in groups.values_mut() {
             let upstream = upstream(&plan.edges, group.state);
             let sources = plan.tasks().filter(|(_, it)| it.source && upstream.contains(&it.id));

@@ -92,6 +92,7 @@ impl MasterReports {
             lost: self.lost.iter().copied().collect(),
             committed: self.committed,
             outcome: self.outcome.clone(),
+            ..AppReport::default()
         }
     }
 
@@ -110,17 +111,6 @@ impl MasterReports {
     /// Sets the last committed epoch.
     pub const fn committed(&mut self, epoch: Epoch) {
         self.committed = epoch;
-    }
-
-    /// The report that has to come before the next one, if the app has committed epochs since its
-    /// start and the masters have heard of none. Before version 11 of the protocol, they take the
-    /// first epoch of which they hear for the one that the app master has found.
-    pub fn found(&mut self, now: Time, found: Epoch, committed: Epoch) -> Option<AppReport> {
-        if self.committed > Epoch(0) || found == Epoch(0) || found >= committed {
-            return None;
-        }
-        self.committed = found;
-        Some(AppReport { outcome: None, lost: Vec::new(), ..self.report(now) })
     }
 
     /// The app has ended.
@@ -305,21 +295,6 @@ mod tests {
         assert_eq!(reports.report(Time(7)).lost, [ExecutorId(1)]);
         changes(&mut reports, orders(3, &[(2, running("b"))]));
         assert_eq!(reports.report(Time(8)).lost, []);
-    }
-
-    #[test]
-    fn the_epoch_that_was_found_is_reported_before_any_later_one() {
-        let mut reports = MasterReports::new(AppId(7), AppTerm(2));
-        assert_eq!(reports.found(Time(5), Epoch(0), Epoch(1)), None, "it has found none");
-        assert_eq!(reports.found(Time(5), Epoch(6), Epoch(6)), None, "the next report names it");
-        reports.ended(AppOutcome::Stopped);
-        let first = reports.found(Time(5), Epoch(6), Epoch(7)).expect("epoch 7 is its own");
-        assert_eq!((first.number, first.committed, first.outcome), (1, Epoch(6), None));
-        reports.committed(Epoch(7));
-        let next = reports.report(Time(5));
-        let stopped = Some(AppOutcome::Stopped);
-        assert_eq!((next.number, next.committed, next.outcome), (2, Epoch(7), stopped));
-        assert_eq!(reports.found(Time(6), Epoch(6), Epoch(8)), None, "they have heard of it");
     }
 
     #[test]

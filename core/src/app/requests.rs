@@ -22,7 +22,6 @@ use crate::checkpoint::record::{EpochRecord, TaskKey};
 use crate::compat::SCALING_UNDER_WAY;
 use crate::effect::Effect;
 use crate::fault::Faults;
-use crate::id::ExecutorId;
 use crate::message::Message;
 use crate::task::QuarantineGroup;
 use crate::time::Time;
@@ -195,10 +194,5 @@ impl<F: Faults> AppMaster<F> {
     /// The next version of the app prepares to take over, and reads the state of the tasks.
     pub(crate) fn expect_successor(&self, out: &mut Vec<Effect>) {
         self.broadcast(&Message::Successor { term: self.log.term() }, out);
-    }
-
-    /// This executor cannot read orders about the pace of sources.
-    pub(crate) fn exempt_from_pace(&mut self, executor: ExecutorId) {
-        self.paces.exempt_executor(executor);
     }
 }

@@ -17,21 +17,18 @@ use crate::control::{AppOutcome, AppSpec};
 use crate::dag::part::has_same_streams;
 use crate::dag::scale::find;
 use crate::dag::{Graph, Kind, part};
-use crate::host::process::Command;
 use crate::id::{AppId, ProcessorId};
 
-/// What the binary of a version says about its job. Earlier builds leave some of it empty.
+/// What the binary of a version says about its job.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct DescribedJob {
     /// Its name, to which the state belongs.
     pub name: String,
-    /// The highest version of the protocol that it supports.
-    pub protocol: u16,
     /// Its arguments, with the options that it has chosen itself.
     pub arguments: Vec<String>,
     /// Its graph.
-    pub graph: Option<Graph>,
+    pub graph: Graph,
     /// What names the types of the state, by processor.
     pub states: BTreeMap<String, Vec<u8>>,
     /// Where the output is, by sink.
@@ -44,7 +41,7 @@ pub struct DescribedJob {
 
 impl DescribedJob {
     fn find(&self, uid: &str) -> Option<(&Graph, ProcessorId)> {
-        self.graph.as_ref().and_then(|graph| Some((graph, graph.find(uid)?)))
+        Some((&self.graph, self.graph.find(uid)?))
     }
 
     fn tasks(&self, uid: &str) -> Option<u32> {
@@ -82,8 +79,6 @@ pub struct UpdateFacts {
     pub log: History,
     /// Why the next version cannot read the types of the present state, by processor.
     pub misfits: BTreeMap<String, Reason>,
-    /// The processors whose state has a format that the next version does not know.
-    pub newer_format: BTreeSet<String>,
 }
 
 /// What a change replaces.
@@ -204,7 +199,7 @@ impl UpdateFacts {
         asked: &BTreeMap<String, u32>,
         executors: Option<u32>,
     ) -> Result<UpdateScope, ChangeRefusal> {
-        let Some(graph) = &self.new.graph else { return self.changes_executors(executors) };
+        let graph = &self.new.graph;
         for (name, tasks) in asked {
             let id = find(graph, name).map_err(ChangeRefusal::Operator)?;
             let has = graph.processor(id).map_or(0, |it| it.parallelism);
@@ -216,8 +211,7 @@ impl UpdateFacts {
             return self.changes_executors(executors);
         }
         let runs = self.outcome.is_none() && self.is_steady;
-        let is_able = self.new.protocol >= Command::SCALE_SINCE && !self.is_at_most_once();
-        if !runs || !is_able || executors.is_some() {
+        if !runs || self.is_at_most_once() || executors.is_some() {
             return Ok(UpdateScope::Whole);
         }
         let tasks = graph.processors.iter().map(|it| (it.uid.clone(), it.parallelism));
@@ -238,10 +232,7 @@ impl UpdateFacts {
     /// The part with these operators, if the other processors can run on as they are.
     fn part(&self, only: &[String], executors: u32) -> Result<UpdateScope, ChangeRefusal> {
         fn known(job: &DescribedJob) -> Result<(&Graph, &StreamTypes), ChangeRefusal> {
-            let known = job.graph.as_ref().zip(job.streams.as_ref());
-            known
-                .filter(|_| job.protocol >= Command::LEAVE_SINCE)
-                .ok_or(ChangeRefusal::PartUnsupported)
+            Ok((&job.graph, job.streams.as_ref().ok_or(ChangeRefusal::PartUnsupported)?))
         }
         let (old, new) = (self.old.as_ref().ok_or(ChangeRefusal::PartUnsupported)?, &self.new);
         let ((old_graph, was), (new_graph, is)) = (known(old)?, known(new)?);
@@ -282,7 +273,7 @@ impl UpdateFacts {
         let saved = left.into_iter().map(|(uid, left)| SavedStates {
             uid: uid.into(),
             left,
-            kept: self.new.graph.is_none() || self.new.find(uid).is_some(),
+            kept: self.new.find(uid).is_some(),
             is_read_in_pause: self.is_read_in_pause(uid, replaces),
         });
         saved.collect()
@@ -308,8 +299,6 @@ impl UpdateFacts {
     fn refusals(&self, record: &EpochRecord, plan: &ChangePlan) -> Vec<ChangeRefusal> {
         let lost = plan.saved.iter().filter(|it| !it.kept && !plan.drops_state);
         let lost = lost.map(|it| ChangeRefusal::WouldLose(it.uid.clone(), it.what()));
-        let newer = plan.saved.iter().filter(|it| it.kept && self.newer_format.contains(&it.uid));
-        let newer = newer.map(|it| ChangeRefusal::NewerFormat(it.uid.clone()));
         let misfits = plan.saved.iter().filter(|it| it.left.state > 0).filter_map(|it| {
             Some(ChangeRefusal::Misfit(it.uid.clone(), self.misfits.get(&it.uid)?.clone()))
         });
@@ -321,7 +310,7 @@ impl UpdateFacts {
                 let is = self.new.connectors.get(uid).filter(|is| has_saved && *is != was)?;
                 Some(ChangeRefusal::OtherConnector(uid.clone(), is.clone(), was.clone()))
             });
-        lost.chain(newer).chain(misfits).chain(connectors).collect()
+        lost.chain(misfits).chain(connectors).collect()
     }
 }
 

@@ -11,12 +11,6 @@ use crate::id::AppId;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeRefusal {
-    /// The binary knows no numbers of tasks of single operators.
-    #[error(
-        "the job was built with a version of Gear that cannot set the parallelism of an operator: \
-         build it again, and update the app"
-    )]
-    CannotScale,
     /// There is not exactly one operator with a name.
     #[error(transparent)]
     Operator(ScaleError),
@@ -38,11 +32,8 @@ pub enum ChangeRefusal {
          the job its old name, or submit it as another app"
     )]
     OtherJob(String, AppId, String),
-    /// One of the binaries cannot keep executors.
-    #[error(
-        "one of the two versions can only be replaced as a whole, because it was built with an \
-         earlier version of Gear"
-    )]
+    /// One of the binaries has not answered what its streams carry.
+    #[error("the program of one of the two versions has not said what its streams carry")]
     PartUnsupported,
     /// The graphs do not allow this part.
     #[error(transparent)]
@@ -68,13 +59,6 @@ pub enum ChangeRefusal {
     /// A processor is gone, and what it holds.
     #[error("the new version has no `{0}`, which holds {1}")]
     WouldLose(String, &'static str),
-    /// The state of a processor has a format that the binary does not know.
-    #[error(
-        "`{0}` cannot go on with its state: this binary was built with an earlier version of Gear, \
-         and cannot read long lists to which the present version has added. Build the program with \
-         the present version, or start this binary from a savepoint that it has made itself"
-    )]
-    NewerFormat(String),
     /// A processor, and why it cannot read its state.
     #[error("`{}` cannot go on with its state: {}", .0, .1.text)]
     Misfit(String, Reason),

@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{ChangeRefusal, DescribedJob, Versions};
+use super::{ChangeRefusal, Versions};
 use crate::compat::JobArguments;
 use crate::control::{AppSpec, AppStatus, ExecutorRange};
 use crate::id::AppId;
@@ -39,7 +39,7 @@ pub enum ChangeRequest {
 }
 
 impl ChangeRequest {
-    /// The version that is to run in place of `app`, whose job is `old`. `all` are all apps.
+    /// The version that is to run in place of `app`. `all` are all apps.
     ///
     /// # Errors
     /// If there is no such version.
@@ -47,7 +47,6 @@ impl ChangeRequest {
         &self,
         app: &AppStatus,
         all: &[AppStatus],
-        old: Option<&DescribedJob>,
     ) -> Result<AppSpec, ChangeRefusal> {
         let mut next = inherited(&app.spec);
         let before = JobArguments::parse(&next.arguments);
@@ -71,12 +70,6 @@ impl ChangeRequest {
                 next.arguments = before.with_tasks(tasks).into_words();
                 next = next
                     .resized(executors.ok_or(ChangeRefusal::ScalesItself(app.app, range))?, None);
-            }
-            // Binaries report their graph since they know the parallelism of single operators.
-            Self::Scale { tasks, .. }
-                if !tasks.is_empty() && old.is_some_and(|job| job.graph.is_none()) =>
-            {
-                return Err(ChangeRefusal::CannotScale);
             }
             Self::Scale { tasks, executors } => {
                 next.arguments = before.with_tasks(tasks).into_words();

@@ -10,7 +10,6 @@ use crate::compat::{JobArguments, Reason};
 use crate::control::{AppOutcome, AppSpec};
 use crate::dag::{Edge, Graph, Kind, Partitioner, Port, Processor};
 use crate::id::{AppId, LogNumber, ProcessorId};
-use crate::link::handshake::VERSIONS;
 use crate::message::TaskSnapshot;
 
 type Difference = fn(&mut UpdateFacts);
@@ -40,8 +39,7 @@ fn facts() -> UpdateFacts {
     ];
     let options = [("--on-bad-record".into(), "keep".into())].into();
     let job = DescribedJob {
-        protocol: VERSIONS.highest,
-        graph: Some(Graph { processors, edges: vec![edge(0, 1), edge(1, 2)], ..Graph::default() }),
+        graph: Graph { processors, edges: vec![edge(0, 1), edge(1, 2)], ..Graph::default() },
         states: [("count".into(), vec![0])].into(),
         streams: Some(StreamTypes { options, ..StreamTypes::default() }),
         ..DescribedJob::default()
@@ -69,7 +67,7 @@ fn save(facts: &mut UpdateFacts, uid: &str) {
 }
 
 fn graph(facts: &mut UpdateFacts) -> &mut Graph {
-    facts.new.graph.as_mut().unwrap()
+    &mut facts.new.graph
 }
 
 fn streams(facts: &mut UpdateFacts) -> &mut StreamTypes {
@@ -95,14 +93,13 @@ fn a_scale_keeps_the_processes_if_the_app_master_can_do_it() {
     let tasks = [("lines", 2), ("count", 3), ("out", 2)].map(|(uid, it)| (uid.to_string(), it));
     let (stays, restarts) =
         (|| Ok(UpdateScope::Tasks(tasks.clone().into())), || Ok(UpdateScope::Whole));
-    let table: [(Difference, _, _); 9] = [
+    let table: [(Difference, _, _); _] = [
         (|_| (), None, stays()),
         (|it| it.spec.arguments = words("--out /data/at-most-once"), None, stays()),
         (|it| it.spec.arguments = words("--guarantee at-most-once"), None, restarts()),
         (|_| (), Some(1), restarts()),
         (|it| it.is_steady = false, None, restarts()),
         (|it| it.outcome = Some(AppOutcome::Stopped), None, restarts()),
-        (|it| it.new.protocol = 2, None, restarts()),
         (
             |it| it.old = Some(it.new.clone()),
             Some(1),
@@ -159,7 +156,7 @@ fn the_rest_has_to_fit_the_new_part() {
 
 #[test]
 fn the_next_version_has_to_fit_the_saved_state() {
-    let table: [(Difference, _); 6] = [
+    let table: [(Difference, _); _] = [
         (|_| (), None),
         (|it| save(it, "seen"), Some(ChangeRefusal::WouldLose("seen".into(), "state"))),
         (
@@ -170,10 +167,6 @@ fn the_next_version_has_to_fit_the_saved_state() {
             None,
         ),
         (|it| it.outcome = Some(AppOutcome::Finished), Some(ChangeRefusal::Finished(AppId(1)))),
-        (
-            |it| it.newer_format = ["count".into()].into(),
-            Some(ChangeRefusal::NewerFormat("count".into())),
-        ),
         (
             |it| it.misfits = ["count", "out"].map(|uid| (uid.into(), Reason::parse("no"))).into(),
             Some(ChangeRefusal::Misfit("count".into(), Reason::parse("no"))),

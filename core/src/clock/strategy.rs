@@ -70,8 +70,7 @@ use crate::time::{Duration, EventTime};
 ///   watermark back. If its own partition waits for that one, the record is late.
 /// - The functions before `.timed` can turn one small record into much state. Gear counts the bytes
 ///   that a source sends, and 128 more for each record.
-/// - An executor or an app master of a build before protocol 12 makes no source wait. While an app
-///   has no app master, paused partitions stay paused.
+/// - While an app has no app master, paused partitions stay paused.
 #[derive(Clone, Debug)]
 pub struct Watermarks {
     pub(super) strategy: Strategy,

@@ -20,17 +20,14 @@ const STOPPED: &str = "it was stopped by its node";
 /// How the text of a reason with [`Remedy::StartOver`] ends.
 const START_OVER: &str = "start with --fresh";
 
-const PREFIXES: [(ReasonKind, &str); 7] = [
+const PREFIXES: [(ReasonKind, &str); 6] = [
     (ReasonKind::Outage, MAY_PASS),
     (ReasonKind::NodeNotReady, NOT_READY),
     (ReasonKind::NeedsRestart, ONLY_BY_RESTART),
     (ReasonKind::AppEnded, ENDED_MEANWHILE),
-    (ReasonKind::NoEndpoint, "there is no endpoint /api"),
     (ReasonKind::Stopped, STOPPED),
     (ReasonKind::ScalingUnderWay, SCALING_UNDER_WAY),
 ];
-/// What nodes of earlier versions say for [`ReasonKind::NoEndpoint`].
-const NOTHING_AT: &str = "there is nothing at /api";
 
 /// What the receiver of a reason has to know to act on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +42,6 @@ pub enum ReasonKind {
     NeedsRestart,
     /// The app has ended before its app master could carry out the command.
     AppEnded,
-    /// The node runs an earlier version of Gear, whose REST API lacks the endpoint.
-    NoEndpoint,
     /// The reason is only for people.
     Other,
     /// A process has not ended by itself: the masters have ordered its node to stop it.
@@ -60,8 +55,7 @@ impl ReasonKind {
     #[must_use]
     pub fn of(message: &str) -> Self {
         let found = PREFIXES.iter().find(|(_, prefix)| message.starts_with(prefix));
-        let other = if message.starts_with(NOTHING_AT) { Self::NoEndpoint } else { Self::Other };
-        found.map_or(other, |(kind, _)| *kind)
+        found.map_or(Self::Other, |(kind, _)| *kind)
     }
 
     /// The kind of an app's trouble, in which a later warning can stand before the failure.

@@ -18,7 +18,6 @@ fn a_reason_keeps_its_text_and_shows_its_kind() {
         ("this node cannot run processes now: no disk", ReasonKind::NodeNotReady, None),
         (ONLY_BY_RESTART, ReasonKind::NeedsRestart, None),
         (ENDED_MEANWHILE, ReasonKind::AppEnded, None),
-        ("there is no endpoint /api/v1/x", ReasonKind::NoEndpoint, None),
         ("a record says this may pass: no", ReasonKind::Other, None),
         ("declare it, or start with --fresh", ReasonKind::Other, Some(Remedy::StartOver)),
         ("add --drop-state to discard it", ReasonKind::Other, Some(Remedy::DropState)),

@@ -13,12 +13,6 @@ use crate::id::{AppId, ExecutorId};
 use crate::limits::EXECUTORS_PER_APP_MAX;
 use crate::time::Duration;
 
-/// The first version of the protocol that has autoscaling.
-pub const AUTOSCALING_SINCE: u16 = 14;
-
-/// The first version of the protocol in which apps give executors back, and can be held.
-pub(crate) const ALLOWANCE_SINCE: u16 = 15;
-
 /// The fewest and the most executors of an app that follows its load. It is written as `2..16`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -13,8 +13,6 @@ use super::{Address, ProcessId, Role};
 use crate::id::{AppId, AppTerm, NodeId};
 use crate::time::Duration;
 
-/// The first version of the protocol that has the messages of this module.
-pub(crate) const HEALTH_SINCE: u16 = 13;
 /// A process complains when it has waited this long for the checkpoint store, a peer or a folder.
 pub(crate) const COMPLAINT_AFTER: Duration = Duration::from_secs(3);
 /// Most complaints in a message. A few are enough to find the host, and a short message also passes
@@ -91,7 +89,7 @@ pub enum RemovalReason {
     Moved(NodeId),
     /// It was given up, for this reason.
     Lost(String),
-    /// Its app has scaled down. A peer knows this since version 15 of the protocol.
+    /// Its app has scaled down.
     Released,
 }
 

@@ -18,10 +18,8 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-pub(crate) use autoscaling::ALLOWANCE_SINCE;
 pub use autoscaling::{
-    AUTOSCALING_SINCE, AutoscaledApp, AutoscalingStatus, Decision, Demand, ExecutorRange,
-    ScalingAllowance,
+    AutoscaledApp, AutoscalingStatus, Decision, Demand, ExecutorRange, ScalingAllowance,
 };
 pub use earlier::{EarlierVersions, FoundEpoch};
 pub use health::{Complaint, HealthMessage, HealthStatus, RemovalReason};
@@ -193,105 +191,19 @@ pub enum ControlMessage {
         /// For how many milliseconds this has been so.
         millis: u64,
     },
-    /// App master to every master, instead of `AppReport`: the app does not continue.
-    TroubledReport {
-        /// The report.
-        report: AppReport,
-        /// The reason, for people.
-        trouble: String,
-    },
-    /// App master to every master, instead of the other two reports. It also says what the app has
-    /// processed, because epochs without records are not progress.
-    ProgressReport {
-        /// The report.
-        report: AppReport,
-        /// Records that the sources had read up to the last committed epoch.
-        records: u64,
-        /// What keeps the app from going on, for people; empty if nothing does.
-        trouble: String,
-    },
     /// Leader to app master, again and again: the app runs on while its next version prepares to
-    /// take over. An app master knows this since version 9 of the protocol.
+    /// take over.
     Successor,
-    /// App master to every master, instead of the other three reports. It also says which app
-    /// master has committed the epoch from which this one continues.
-    OriginReport {
-        /// The report.
-        report: AppReport,
-        /// Records that the sources had read up to the last committed epoch.
-        records: u64,
-        /// What keeps the app from going on, for people; empty if nothing does.
-        trouble: String,
-        /// What the app master has found in the commit log. All later epochs are its own.
-        found: FoundEpoch,
-    },
-    /// Complaints and checks. A peer knows them since version 13 of the protocol.
+    /// Complaints and checks.
     Health(HealthMessage),
-    /// As `OriginReport`, from an app with a range of executors. A peer knows this and the next
-    /// message since version 14 of the protocol.
-    DemandReport {
-        /// The report.
-        report: AppReport,
-        /// Records that the sources had read up to the last committed epoch.
-        records: u64,
-        /// What keeps the app from going on, for people; empty if nothing does.
-        trouble: String,
-        /// What the app master has found in the commit log.
-        found: FoundEpoch,
-        /// The executors that it asks for.
-        demand: Box<Demand>,
-    },
-    /// The leader's answer to that, unless the app is being stopped, replaced or held.
+    /// The leader's answer to a report with a demand, unless the app is being stopped, replaced or
+    /// held.
     MayScale {
         /// How many workers are alive.
         workers: u32,
     },
-    /// The leader sends this before that answer, or in its place. A peer knows it since version 15
-    /// of the protocol.
+    /// The leader sends this before that answer, or in its place.
     Allowance(ScalingAllowance),
-}
-
-impl ControlMessage {
-    /// The first version of the protocol that has [`Self::TroubledReport`].
-    pub const TROUBLE_SINCE: u16 = 4;
-    /// The first version of the protocol that has [`Self::ProgressReport`].
-    pub const PROGRESS_SINCE: u16 = 6;
-    /// The first version of the protocol that has [`Self::Successor`] and
-    /// [`Message::Successor`](crate::message::Message::Successor).
-    pub const SUCCESSOR_SINCE: u16 = 9;
-    /// The first version of the protocol that has [`Self::OriginReport`].
-    pub const ORIGIN_SINCE: u16 = 11;
-
-    /// The message that a process of an earlier version gets in place of this one; none if it gets
-    /// the message as it is.
-    pub(crate) fn for_earlier(&self, version: u16) -> Option<Self> {
-        if let Self::Reply { id, reply: Reply::Health(health) } = self
-            && version < ALLOWANCE_SINCE
-        {
-            let mut health = health.clone();
-            health.removed.retain(|(_, removal)| *removal != RemovalReason::Released);
-            return Some(Self::Reply { id: *id, reply: Reply::Health(health) });
-        }
-        if let Self::DemandReport { report, records, trouble, found, .. } = self
-            && version < AUTOSCALING_SINCE
-        {
-            let (report, trouble) = (report.clone(), trouble.clone());
-            let plain = Self::OriginReport { report, records: *records, trouble, found: *found };
-            return plain.for_earlier(version).or(Some(plain));
-        }
-        let Self::OriginReport { report, records, trouble, .. } = self else { return None };
-        if version >= Self::ORIGIN_SINCE {
-            return None;
-        }
-        let (report, records, trouble) = (report.clone(), *records, trouble.clone());
-        Some(if version >= Self::PROGRESS_SINCE {
-            Self::ProgressReport { report, records, trouble }
-        } else if version >= Self::TROUBLE_SINCE && !trouble.is_empty() {
-            Self::TroubledReport { report, trouble }
-        } else {
-            Self::AppReport(report)
-        })
-    }
 }
 
 /// What runs on a worker. Sent often. A master that gets no report for the grace time takes the
@@ -363,7 +275,7 @@ pub struct LaunchOrder {
 
 /// The state of an app, as its app master sees it. Sent often. A leader that gets no report for the
 /// grace time takes the app master for lost.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppReport {
     /// The app.
     pub app: AppId,
@@ -373,9 +285,16 @@ pub struct AppReport {
     pub number: u64,
     /// Executors that it has given up. The masters end and replace them.
     pub lost: Vec<ExecutorId>,
-    /// The last committed epoch; 0 if none. The first one that an app master reports is the one
-    /// that it has found.
+    /// The last committed epoch; 0 if none.
     pub committed: Epoch,
+    /// Records that the sources had read up to that epoch. Epochs without records are not progress.
+    pub records: u64,
+    /// What the app master has found in the commit log. All later epochs are its own.
+    pub found: FoundEpoch,
+    /// What keeps the app from going on, for people; empty if nothing does.
+    pub trouble: String,
+    /// The executors that the app asks for; none unless it has a range of executors.
+    pub demand: Option<Box<Demand>>,
     /// How the app has ended; none while it runs.
     pub outcome: Option<AppOutcome>,
 }
@@ -512,31 +431,6 @@ pub enum ClientRequest {
     },
     /// Say which running apps are held.
     Held,
-}
-
-impl ClientRequest {
-    /// The first version of the protocol that has this request. A master of an earlier version
-    /// cannot read it, and would close the connection on which its other messages come, too.
-    #[must_use]
-    pub const fn since(&self) -> u16 {
-        match self {
-            Self::ClaimVote(_) => quorum::CLAIMS_SINCE,
-            Self::Hold { .. } | Self::Held => ALLOWANCE_SINCE,
-            Self::Autoscaling => AUTOSCALING_SINCE,
-            Self::Health => 13,
-            Self::CallOff { .. } => 9,
-            Self::Input { .. } => 5,
-            Self::Update { .. } => 4,
-            Self::Forget { .. } => 3,
-            Self::Submit(_)
-            | Self::Wish { .. }
-            | Self::Apps
-            | Self::Voters { .. }
-            | Self::Cluster
-            | Self::Drain { .. }
-            | Self::Restart { .. } => 2,
-        }
-    }
 }
 
 /// An answer of the masters.

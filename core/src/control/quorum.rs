@@ -111,9 +111,6 @@ pub enum QuorumContent {
     },
 }
 
-/// The first version of the protocol that has a [`VoteClaim`].
-pub(super) const CLAIMS_SINCE: u16 = 15;
-
 /// A master that is to vote, because its operator has named its address among those of the voters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoteClaim {

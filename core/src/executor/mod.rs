@@ -145,7 +145,7 @@ pub struct Executor<F: Faults = NoFaults> {
     /// Executors that do not acknowledge what they are sent. Tasks that send to them get no time
     /// slice.
     crowded: BTreeSet<ExecutorId>,
-    /// Executors of an earlier version, which do not say promptly what they have processed.
+    /// Executors without receipts, which do not say promptly what they have processed.
     without_receipts: BTreeSet<ExecutorId>,
     /// Items for a deployment that this executor has not received yet.
     early: Vec<(Attempt, ChannelId, Item)>,

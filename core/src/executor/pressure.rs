@@ -22,8 +22,6 @@ use crate::time::{EventTime, Time};
 /// What an executor keeps for that.
 #[derive(Debug)]
 pub(super) struct PressureWatch {
-    /// False if the app master is of an earlier version of Gear, and cannot read the reports.
-    is_heard: bool,
     /// The bytes by which pressure is measured; 0 if there never is any.
     budget: usize,
     pressure: Option<StatePressure>,
@@ -44,7 +42,6 @@ pub(super) struct PressureWatch {
 impl PressureWatch {
     pub(super) const fn new(budget: usize) -> Self {
         Self {
-            is_heard: true,
             budget,
             pressure: None,
             taken: 0,
@@ -70,14 +67,6 @@ const fn is_pressed(waiting: usize, total: usize, budget: usize) -> bool {
 }
 
 impl<F: Faults> Executor<F> {
-    /// Says whether the app master can read reports about pressure. If not, no source waits.
-    pub(crate) fn set_pace_heard(&mut self, is_heard: bool) {
-        self.pacing.is_heard = is_heard;
-        if !is_heard {
-            self.follow_pace(PaceOrder::default());
-        }
-    }
-
     /// New tasks were deployed.
     pub(super) fn restart_pace(&mut self) {
         if self.memory == 0 {
@@ -112,7 +101,7 @@ impl<F: Faults> Executor<F> {
     /// Ends a round: measures the pressure from time to time, and at once with `measures`. Reports
     /// what the app master has to know.
     pub(super) fn keep_pace(&mut self, measures: bool, fx: &mut Vec<Effect>) {
-        if !self.pacing.is_heard || self.stopped {
+        if self.stopped {
             return;
         }
         let (mut has_news, mut taken) = (false, 0);

@@ -29,23 +29,13 @@ use crate::limits::{GRACE, PROGRESS_EPOCHS, SUCCESSOR_INTERVAL};
 use crate::link::handshake::{ConnectionPurpose, Refusal};
 use crate::link::{Link, LinkEvent};
 use crate::message::{Input, Message};
-use crate::pace::PACE_SINCE;
 use crate::request::{Level, Notice, Place};
-use crate::tail::TAIL_SINCE;
 use crate::task::World;
 use crate::time::Time;
 
 /// Most characters of a warning in a report to the masters. The log of the app master has all of
 /// them.
 const TROUBLE_CHARS_MAX: usize = 1_000;
-/// Why a group of quarantined records cannot be replayed or deleted. An executor that does not know
-/// such an order can be one that an earlier version of the app has left.
-const GROUPS_UNKNOWN: &str = "some executors of the app are not connected, or run an earlier \
-    version of Gear, which can only replay or delete all records of the quarantine together: try \
-    again, or restart the app";
-/// The same for the last records of a sink.
-const TAIL_UNKNOWN: &str = "some executors of the app are not connected, or run an earlier \
-    version of Gear, which cannot show the records of a sink: try again, or restart the app";
 
 /// What an app master needs to know at its start.
 #[derive(Clone, Debug)]
@@ -203,14 +193,6 @@ impl<F: Faults> AppProcess<F> {
         use QuarantineRequest::{Drop, Replay};
         let (master, fx) = (&mut self.app_master, &mut self.effects);
         let answer = match command {
-            Command::ReplayGroup { .. } | Command::DropGroup { .. }
-                if !self.links.all_know(Command::GROUPS_SINCE, &self.sockets) =>
-            {
-                Answer::Refused { reason: GROUPS_UNKNOWN.into() }
-            }
-            Command::Tail { .. } if !self.links.all_know(TAIL_SINCE, &self.sockets) => {
-                Answer::Refused { reason: TAIL_UNKNOWN.into() }
-            }
             // The app master answers these when it has carried them out.
             Command::Tail { sink } => match master.ask_tail(now, id, &sink, fx) {
                 Ok(()) => return,
@@ -334,17 +316,12 @@ impl<F: Faults> AppProcess<F> {
                     to: to @ Peer::Executor(..),
                     purpose: ConnectionPurpose::Control,
                 } => {
-                    self.links.watchdog_up(now, connection, to, &self.sockets, out);
+                    self.links.watchdog_up(now, connection, to, out);
                 }
                 ConnectionEvent::Up { connection, to, purpose: ConnectionPurpose::Control } => {
-                    self.control.on_dialed(now, connection, to, &self.sockets, out);
+                    self.control.on_dialed(now, connection, to, out);
                 }
                 ConnectionEvent::Up { connection, to, .. } => {
-                    if let Peer::Executor(_, executor) = to
-                        && self.sockets.version(connection).is_some_and(|it| it < PACE_SINCE)
-                    {
-                        self.app_master.exempt_from_pace(executor);
-                    }
                     self.links.on_connected(now, connection, to, &mut self.sockets, out);
                 }
                 ConnectionEvent::Bytes { connection, bytes } => {
@@ -383,11 +360,9 @@ impl<F: Faults> AppProcess<F> {
         }
     }
 
-    /// The next version of the app prepares to take over. Executors may be of an earlier version of
-    /// Gear, if another version of the app has left them.
+    /// The next version of the app prepares to take over.
     fn expect_successor(&mut self, now: Time) {
-        let knows = self.links.all_know(ControlMessage::SUCCESSOR_SINCE, &self.sockets);
-        if knows && now >= self.successor_at {
+        if now >= self.successor_at {
             self.successor_at = now + SUCCESSOR_INTERVAL;
             self.app_master.expect_successor(&mut self.effects);
         }
@@ -477,13 +452,9 @@ impl<F: Faults> AppProcess<F> {
     }
 
     fn send_reports(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
-        let found = self.app_master.found().epoch;
         let committed = self.app_master.committed_by_app();
         if self.trouble.as_ref().is_some_and(|(_, at)| committed.0 >= at.0 + PROGRESS_EPOCHS) {
             self.trouble = None;
-        }
-        if let Some(first) = self.reports.found(now, found, committed) {
-            self.send_report(now, first, out);
         }
         self.reports.committed(committed);
         let report = self.reports.report(now);
@@ -507,7 +478,7 @@ impl<F: Faults> AppProcess<F> {
         }
     }
 
-    /// Sends a report to every master.
+    /// Adds what the app master knows to a report, and sends it to every master.
     fn send_report(&mut self, now: Time, report: AppReport, out: &mut Vec<ProcessEffect>) {
         let records = self.app_master.committed_records();
         let warning = self.trouble.as_ref().map(|(text, _)| text.as_str());
@@ -515,13 +486,9 @@ impl<F: Faults> AppProcess<F> {
         let warning = warning.and_then(|text| self.app_master.current_warning(text, now));
         let trouble = describe_trouble(warning.as_deref().map(shortened), failure);
         let (trouble, found) = (trouble.unwrap_or_default(), self.app_master.found());
-        let message = match self.app_master.demand(now).map(Box::new) {
-            Some(demand) => {
-                ControlMessage::DemandReport { report, records, trouble, found, demand }
-            }
-            None => ControlMessage::OriginReport { report, records, trouble, found },
-        };
-        self.tell_masters(now, &message, out);
+        let demand = self.app_master.demand(now).map(Box::new);
+        let report = AppReport { records, found, trouble, demand, ..report };
+        self.tell_masters(now, &ControlMessage::AppReport(report), out);
     }
 
     fn check_outcome(&mut self, out: &mut Vec<ProcessEffect>) {

@@ -39,17 +39,15 @@ pub enum Command {
     Replay,
     /// For an app master: forget the quarantined records.
     Drop,
-    /// For an app master: give processors other numbers of tasks, while all others run on. An app
-    /// master knows this since version 6 of the protocol.
+    /// For an app master: give processors other numbers of tasks, while all others run on.
     Scale {
         /// The number of tasks by the processor's name.
         tasks: BTreeMap<String, u32>,
     },
     /// For an app master: when the app stops next, leave its executors to the version of the app
-    /// that takes over. An app master knows this since version 7 of the protocol.
+    /// that takes over.
     Leave,
-    /// For an app master: as `Replay`, but only for the records of one group. An app master knows
-    /// this and the next command since version 8 of the protocol.
+    /// For an app master: as `Replay`, but only for the records of one group.
     ReplayGroup {
         /// The group.
         group: QuarantineGroup,
@@ -65,8 +63,7 @@ pub enum Command {
         /// The nodes, and where they listen.
         voters: BTreeMap<NodeId, Address>,
     },
-    /// For an app master: show the last records of a sink. An app master knows this since version
-    /// 14 of the protocol.
+    /// For an app master: show the last records of a sink.
     Tail {
         /// The sink's name.
         sink: String,
@@ -78,16 +75,6 @@ pub enum Command {
         /// The addresses of all masters that are to vote.
         voters: BTreeSet<Address>,
     },
-}
-
-impl Command {
-    /// The first version of the protocol that has [`Self::Scale`].
-    pub const SCALE_SINCE: u16 = 6;
-    /// The first version of the protocol whose executors can resume after [`Self::Leave`]. Those of
-    /// versions 7 to 9 know the command, but cannot give a task other senders.
-    pub const LEAVE_SINCE: u16 = 10;
-    /// The first version of the protocol that has [`Self::ReplayGroup`] and [`Self::DropGroup`].
-    pub const GROUPS_SINCE: u16 = 8;
 }
 
 /// The answer to a [`Command`].

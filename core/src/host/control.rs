@@ -7,13 +7,12 @@ use alloc::vec::Vec;
 
 use super::process::ProcessEffect;
 use super::sockets::{SocketTable, write_effect};
-use crate::control::health::HEALTH_SINCE;
-use crate::control::{ALLOWANCE_SINCE, AUTOSCALING_SINCE, Address, ControlMessage, Peer};
+use crate::control::{Address, ControlMessage, Peer};
 use crate::id::ConnectionId;
 use crate::limits::{
-    CONTROL_QUEUE_MAX, DIAL_BACKOFF, GRACE, MESSAGE_BYTES_MAX_V2, PING_INTERVAL, SILENCE_MAX,
+    CONTROL_QUEUE_MAX, CONTROL_QUEUED_BYTES_MAX, DIAL_BACKOFF, GRACE, PING_INTERVAL, SILENCE_MAX,
 };
-use crate::link::handshake::{ConnectionPurpose, Hello, PeerStanding, VERSIONS};
+use crate::link::handshake::{ConnectionPurpose, Hello, PeerStanding};
 use crate::request::{Level, Notice};
 use crate::time::Time;
 use crate::wire::decode_message;
@@ -37,9 +36,8 @@ struct ControlLine {
 struct DialedPeer {
     address: Address,
     connection: Option<ConnectionId>,
-    /// The messages that wait for the connection. Their bytes depend on the version of the peer,
-    /// which only the handshake tells.
-    waiting: VecDeque<ControlMessage>,
+    /// The encoded messages that wait for the connection.
+    waiting: VecDeque<Vec<u8>>,
     failed_dials: u32,
     not_before: Time,
     /// When it was dialled last.
@@ -105,21 +103,11 @@ impl ControlLines {
     }
 
     /// If more peers are known than `most`, forgets those that this process has not dialled, except
-    /// those that stay. True if it did.
-    pub(crate) fn forget_idle(&mut self, most: usize, stays: impl Fn(Peer) -> bool) -> bool {
-        let are_many = self.known.len() > most;
-        if are_many {
+    /// those that stay.
+    pub(crate) fn forget_idle(&mut self, most: usize, stays: impl Fn(Peer) -> bool) {
+        if self.known.len() > most {
             self.known.retain(|peer, known| known.connection.is_some() || stays(*peer));
         }
-        are_many
-    }
-
-    /// The version of the protocol that a peer reads on the connection on which it gets messages
-    /// now; none if there is no such connection.
-    pub(crate) fn version(&self, to: Peer, sockets: &SocketTable) -> Option<u16> {
-        let dialed = self.known.get(&to).and_then(|known| known.connection);
-        let dialed = dialed.filter(|connection| self.lines.contains_key(connection));
-        sockets.version(dialed.or_else(|| self.accepted.get(&to).copied())?)
     }
 
     /// Sends a message as soon as there is a connection. If too many messages wait, the oldest are
@@ -132,34 +120,10 @@ impl ControlLines {
         sockets: &mut SocketTable,
         out: &mut Vec<ProcessEffect>,
     ) {
-        let version = self.version(to, sockets);
-        let since = match message {
-            ControlMessage::Successor => Some(ControlMessage::SUCCESSOR_SINCE),
-            ControlMessage::MayScale { .. } => Some(AUTOSCALING_SINCE),
-            ControlMessage::Allowance(_) => Some(ALLOWANCE_SINCE),
-            ControlMessage::Health(_) => Some(HEALTH_SINCE),
-            _ => None,
-        };
-        // A peer of an earlier version would close the connection.
-        if version < since {
-            return;
-        }
-        let Some(bytes) = encode_for(to, message, version, out) else { return };
-        if bytes.len() > MESSAGE_BYTES_MAX_V2 {
-            match version {
-                Some(version) if version > 2 => {}
-                Some(_) => {
-                    let text = format!(
-                        "a message of {} bytes to {to} was dropped: its version of Gear reads at \
-                         most {MESSAGE_BYTES_MAX_V2}; upgrade all nodes",
-                        bytes.len()
-                    );
-                    out.push(ProcessEffect::Notice(Notice { level: Level::Warning, text }));
-                    return;
-                }
-                // The version is not known yet. Smaller messages open a connection.
-                None => return,
-            }
+        let mut bytes = Vec::with_capacity(256);
+        if let Err(error) = encode_entry(kind::CONTROL, message, &mut bytes) {
+            let text = format!("a message to {to} was dropped, because it cannot be sent: {error}");
+            return out.push(ProcessEffect::Notice(Notice { level: Level::Error, text }));
         }
         if let Some(known) = self.known.get_mut(&to) {
             match known.connection {
@@ -182,11 +146,11 @@ impl ControlLines {
                 out.push(ProcessEffect::Write { connection, bytes });
                 return;
             }
-            if known.connection.is_some() {
+            if known.connection.is_some() && bytes.len() <= CONTROL_QUEUED_BYTES_MAX {
                 if known.waiting.len() >= CONTROL_QUEUE_MAX {
                     known.waiting.pop_front();
                 }
-                known.waiting.push_back(message.clone());
+                known.waiting.push_back(bytes);
             }
         } else if let Some(connection) = self.accepted.get(&to).copied() {
             out.push(ProcessEffect::Write { connection, bytes });
@@ -199,16 +163,14 @@ impl ControlLines {
         now: Time,
         connection: ConnectionId,
         peer: Peer,
-        sockets: &SocketTable,
         out: &mut Vec<ProcessEffect>,
     ) {
         self.lines.insert(connection, ControlLine::new(now, peer, true));
         if let Some(known) = self.known.get_mut(&peer) {
             known.failed_dials = 0;
-            for message in known.waiting.drain(..) {
-                let bytes = encode_for(peer, &message, sockets.version(connection), out);
-                out.extend(bytes.map(|bytes| ProcessEffect::Write { connection, bytes }));
-            }
+            out.extend(
+                known.waiting.drain(..).map(|bytes| ProcessEffect::Write { connection, bytes }),
+            );
         }
     }
 
@@ -335,25 +297,6 @@ impl ControlLines {
             self.on_closed(now, connection);
         }
     }
-}
-
-/// The bytes of a message for a peer of this version, or of any version if it is not known. None,
-/// with a notice, if the message cannot be encoded.
-fn encode_for(
-    to: Peer,
-    message: &ControlMessage,
-    version: Option<u16>,
-    out: &mut Vec<ProcessEffect>,
-) -> Option<Vec<u8>> {
-    let earlier = message.for_earlier(version.unwrap_or(VERSIONS.lowest));
-    let mut bytes = Vec::with_capacity(256);
-    if let Err(error) = encode_entry(kind::CONTROL, earlier.as_ref().unwrap_or(message), &mut bytes)
-    {
-        let text = format!("a message to {to} was dropped, because it cannot be sent: {error}");
-        out.push(ProcessEffect::Notice(Notice { level: Level::Error, text }));
-        return None;
-    }
-    Some(bytes)
 }
 
 impl ControlLine {

@@ -15,7 +15,7 @@ use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::sockets::{ConnectionEvent, LocalIdentity, SocketTable};
 use super::{Fault, Faults};
 use crate::api::ConnectorFigure;
-use crate::control::health::{COMPLAINTS_MAX, HEALTH_SINCE};
+use crate::control::health::COMPLAINTS_MAX;
 use crate::control::{Address, LaunchOrder, Peer, Role};
 use crate::effect::Effect;
 use crate::executor::{Activity, Executor, PreparedState, Program};
@@ -24,10 +24,9 @@ use crate::limits::FIGURES_INTERVAL;
 use crate::link::handshake::{
     AcceptRules, ConnectionPurpose, Hello, PeerStanding, Refusal, Welcome,
 };
-use crate::link::{Link, LinkEvent, RECEIPTS_SINCE};
+use crate::link::{Link, LinkEvent};
 use crate::message::{Input, Message};
 use crate::metrics::{EXECUTOR_BUSY, Stopwatch};
-use crate::pace::PACE_SINCE;
 use crate::request::{Level, Notice, Place};
 use crate::task::World;
 use crate::time::Time;
@@ -214,7 +213,6 @@ impl<F: Faults> ExecutorProcess<F> {
             }
             self.door.term = self.door.term.max(term);
             self.app_master = Some(peer);
-            self.executor.set_pace_heard(welcome.version >= PACE_SINCE);
         }
         self.links.open(now, peer, None);
         // The answer must be written before anything else from the link.
@@ -235,12 +233,11 @@ impl<F: Faults> ExecutorProcess<F> {
         self.executor.leave_version();
     }
 
-    /// Another executor is connected. Both keep windows by delay only if both know receipts, and
-    /// if their drivers have a clock for steps.
-    fn agree_on_receipts(&mut self, world: &World<'_>, peer: Peer, connection: ConnectionId) {
-        if let (Peer::Executor(_, id), Some(version)) = (peer, self.sockets.version(connection)) {
-            let knows = version >= RECEIPTS_SINCE || F::has(Fault::ReceiptsToAnyVersion);
-            let has_receipts = knows && world.guard.now().is_some();
+    /// Another executor is connected. Both keep windows by delay only if their drivers have a clock
+    /// for steps.
+    fn agree_on_receipts(&mut self, world: &World<'_>, peer: Peer) {
+        if let Peer::Executor(_, id) = peer {
+            let has_receipts = world.guard.now().is_some();
             if has_receipts {
                 self.links.give_receipts(peer);
             }
@@ -255,16 +252,16 @@ impl<F: Faults> ExecutorProcess<F> {
                 ConnectionEvent::Asked { connection, hello } => match self.check_hello(&hello) {
                     Ok(welcome) => {
                         self.let_in(now, connection, &hello, &welcome, out);
-                        self.agree_on_receipts(world, hello.from, connection);
+                        self.agree_on_receipts(world, hello.from);
                     }
                     Err(refusal) => self.sockets.refuse(connection, &refusal, out),
                 },
                 ConnectionEvent::Up { connection, to, purpose: ConnectionPurpose::Control } => {
-                    self.links.watchdog_up(now, connection, to, &self.sockets, out);
+                    self.links.watchdog_up(now, connection, to, out);
                 }
                 ConnectionEvent::Up { connection, to, .. } => {
                     self.links.on_connected(now, connection, to, &mut self.sockets, out);
-                    self.agree_on_receipts(world, to, connection);
+                    self.agree_on_receipts(world, to);
                 }
                 ConnectionEvent::Bytes { connection, mut bytes } => {
                     self.links.adopt_buffer(connection, &mut bytes);
@@ -379,12 +376,13 @@ impl<F: Faults> ExecutorProcess<F> {
     /// Tells the app master what this process has waited for in vain.
     pub(super) fn send_complaints(&mut self, now: Time) {
         let from = Role::Executor(self.id);
-        let version = self.app_master.and_then(|peer| self.links.version(peer, &self.sockets));
+        // A link would deliver them later, when they are no longer true.
+        let is_heard = self.app_master.is_some_and(|it| self.links.is_connected(it, &self.sockets));
         let all = self.store.complaint(now, from).into_iter();
         let all =
             all.chain(self.links.complaints(now, from)).chain(self.folders.complaint(now, from));
         let complaints: Vec<_> = all.take(COMPLAINTS_MAX).collect();
-        if !complaints.is_empty() && version >= Some(HEALTH_SINCE) {
+        if !complaints.is_empty() && is_heard {
             self.tell_app_master(now, Message::Complaints(complaints));
         }
     }

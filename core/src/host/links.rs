@@ -136,12 +136,6 @@ impl<F: Faults> PeerLinks<F> {
         figures.collect_map()
     }
 
-    /// True if all peers are connected, and know this version of the protocol.
-    pub(crate) fn all_know(&self, version: u16, sockets: &SocketTable) -> bool {
-        let known = |linked: &PeerLink<F>| sockets.version(linked.connection?);
-        self.links.values().all(|linked| known(linked).is_some_and(|known| known >= version))
-    }
-
     /// True if the link with this peer has ended for good.
     pub(crate) fn is_over(&self, peer: Peer) -> bool {
         self.over.contains(&peer)
@@ -159,9 +153,9 @@ impl<F: Faults> PeerLinks<F> {
         })
     }
 
-    /// The version of the protocol that a peer reads; none while it is not connected.
-    pub(crate) fn version(&self, peer: Peer, sockets: &SocketTable) -> Option<u16> {
-        sockets.version(self.links.get(&peer)?.connection?)
+    /// True if the link with this peer has a connection whose handshake is done.
+    pub(crate) fn is_connected(&self, peer: Peer, sockets: &SocketTable) -> bool {
+        self.links.get(&peer).and_then(|it| it.connection).is_some_and(|it| sockets.is_up(it))
     }
 
     /// Starts a link, unless there is or was one with this peer. With an address, this process
@@ -232,10 +226,9 @@ impl<F: Faults> PeerLinks<F> {
         now: Time,
         connection: ConnectionId,
         peer: Peer,
-        sockets: &SocketTable,
         out: &mut Vec<ProcessEffect>,
     ) {
-        self.watchdogs.on_dialed(now, connection, peer, sockets, out);
+        self.watchdogs.on_dialed(now, connection, peer, out);
     }
 
     /// The watchdog of a peer has answered.

@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::{String, ToString as _};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::Faults;
@@ -16,7 +16,6 @@ use crate::control::{
     Address, ClientRequest, ControlMessage, HealthMessage, Peer, Reply, Resources, VoteClaim,
 };
 use crate::id::{ConnectionId, Incarnation, NodeId};
-use crate::link::handshake::VERSIONS;
 use crate::master::duties::WORKERS_MAX;
 use crate::master::quorum::Formation;
 use crate::master::{Master, MasterConfig, MasterEffect, MasterInput};
@@ -66,8 +65,6 @@ pub struct NodeProcess<F: Faults> {
     requests: NodeRequests,
     sockets: SocketTable,
     control: ControlLines,
-    /// The version of the protocol on the last connection with each other node.
-    versions: BTreeMap<NodeId, u16>,
     master: Option<Master<F>>,
     worker: Worker<F>,
     /// Messages from this node to itself.
@@ -110,7 +107,6 @@ impl<F: Faults> NodeProcess<F> {
             requests: NodeRequests::default(),
             sockets: SocketTable::new(local),
             control,
-            versions: BTreeMap::new(),
             master,
             worker: Worker::new(WorkerConfig { node, incarnation, address, capacity, labels }),
             inbox: Vec::new(),
@@ -199,11 +195,9 @@ impl<F: Faults> NodeProcess<F> {
 
     /// Forgets nodes if it knows many, but no master. Gossip soon names those again that are alive.
     fn forget_nodes(&mut self) {
-        let Self { control, versions, masters, .. } = self;
+        let Self { control, masters, .. } = self;
         let is_master = |peer: Peer| matches!(peer, Peer::Node(it) if masters.contains_key(&it));
-        if control.forget_idle(NODES_KNOWN_MAX, is_master) {
-            versions.retain(|node, _| masters.contains_key(node));
-        }
+        control.forget_idle(NODES_KNOWN_MAX, is_master);
     }
 
     /// A worker that has not found the leader is dialled at its last address.
@@ -272,38 +266,9 @@ impl<F: Faults> NodeProcess<F> {
         own.or_else(|| self.worker.leader().map(|(node, _)| node))
     }
 
-    /// Sends a request to a master, if its version of Gear knows the request. Otherwise the request
-    /// is refused if this master leads, and the next master is asked if not.
     fn ask_master(&mut self, now: Time, ask: DueRequest, out: &mut Vec<ProcessEffect>) {
         let DueRequest { master, id, request } = ask;
-        let known = match self.versions.get(&master) {
-            _ if master == self.node => Some(VERSIONS.highest),
-            version => version.copied(),
-        };
-        if request.since() <= known.unwrap_or(VERSIONS.lowest) {
-            let message = ControlMessage::Request { id, request };
-            return self.send(now, Peer::Node(master), message, out);
-        }
-        // A master without a connection may know it. The worker's reports soon open one.
-        let reply = if known.is_none() || self.leader(now) != Some(master) {
-            Reply::NotLeader { leader: None }
-        } else if matches!(request, ClientRequest::ClaimVote(_)) {
-            // A rolling upgrade waits for this node, and only then reaches the leader.
-            Reply::Done
-        } else {
-            let reason = "the leader of the masters runs an earlier version of Gear, which does \
-                          not know this command: upgrade all nodes first"
-                .to_string();
-            Reply::Refused { reason }
-        };
-        self.requests.on_reply(now, master, id, reply, out);
-    }
-
-    /// Notes which version of the protocol another node speaks.
-    fn learn_version(&mut self, peer: Peer, connection: ConnectionId) {
-        if let (Peer::Node(node), Some(version)) = (peer, self.sockets.version(connection)) {
-            self.versions.insert(node, version);
-        }
+        self.send(now, Peer::Node(master), ControlMessage::Request { id, request }, out);
     }
 
     /// Empties the master's folder only if it is lost. On any other node, the command changes
@@ -330,11 +295,9 @@ impl<F: Faults> NodeProcess<F> {
             match heard {
                 ConnectionEvent::Asked { connection, hello } => {
                     self.control.accept(now, connection, &hello, &mut self.sockets, out);
-                    self.learn_version(hello.from, connection);
                 }
                 ConnectionEvent::Up { connection, to, .. } => {
-                    self.control.on_dialed(now, connection, to, &self.sockets, out);
-                    self.learn_version(to, connection);
+                    self.control.on_dialed(now, connection, to, out);
                 }
                 ConnectionEvent::Bytes { connection, bytes } => {
                     let (sockets, heard) = (&mut self.sockets, &mut self.heard);

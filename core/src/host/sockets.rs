@@ -84,8 +84,8 @@ enum SocketStage {
     Accepted(Decoder),
     /// The peer has sent its hello. The bytes after it wait until the peer is accepted.
     Asked(Vec<u8>),
-    /// The handshake is done. Both sides write this version of the protocol.
-    Up(u16),
+    /// The handshake is done.
+    Up,
 }
 
 #[derive(Debug)]
@@ -155,12 +155,9 @@ impl SocketTable {
         connection
     }
 
-    /// The version of the protocol on an open connection.
-    pub(crate) fn version(&self, connection: ConnectionId) -> Option<u16> {
-        match self.sockets.get(&connection)?.stage {
-            SocketStage::Up(version) => Some(version),
-            _ => None,
-        }
+    /// True if the handshake of a connection is done.
+    pub(crate) fn is_up(&self, connection: ConnectionId) -> bool {
+        self.sockets.get(&connection).is_some_and(|it| matches!(it.stage, SocketStage::Up))
     }
 
     /// The oldest event that has not been returned yet.
@@ -170,14 +167,14 @@ impl SocketTable {
 
     /// When [`Self::handle_timeout`] is due.
     pub(crate) fn next_timeout(&self) -> Option<Time> {
-        let waits = |socket: &&Socket| !matches!(socket.stage, SocketStage::Up(_));
+        let waits = |socket: &&Socket| !matches!(socket.stage, SocketStage::Up);
         self.sockets.values().filter(waits).map(|socket| socket.deadline).min()
     }
 
     /// Gives up connections that have taken too long.
     pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Vec<ProcessEffect>) {
         let late = |(id, socket): (&ConnectionId, &Socket)| {
-            let late = !matches!(socket.stage, SocketStage::Up(_)) && socket.deadline <= now;
+            let late = !matches!(socket.stage, SocketStage::Up) && socket.deadline <= now;
             late.then_some(*id)
         };
         let late: Vec<ConnectionId> = self.sockets.iter().filter_map(late).collect();
@@ -202,7 +199,7 @@ impl SocketTable {
         let Some(socket) = self.sockets.get_mut(&connection) else { return };
         let SocketStage::Asked(rest) = &mut socket.stage else { return };
         let rest = core::mem::take(rest);
-        socket.stage = SocketStage::Up(welcome.version);
+        socket.stage = SocketStage::Up;
         out.push(write_effect(connection, kind::WELCOME, welcome));
         if !rest.is_empty() {
             self.heard.push_back(ConnectionEvent::Bytes { connection, bytes: rest });
@@ -315,7 +312,7 @@ impl SocketTable {
         let Some(socket) = self.sockets.get_mut(&connection) else { return };
         let mut rest = bytes.as_slice();
         let next = match &mut socket.stage {
-            SocketStage::Up(_) => {
+            SocketStage::Up => {
                 return self.heard.push_back(ConnectionEvent::Bytes { connection, bytes });
             }
             SocketStage::Asked(waiting) => return waiting.extend_from_slice(&bytes),
@@ -326,10 +323,10 @@ impl SocketTable {
                 ))
             }),
             SocketStage::Greeting(hello, decoder) => {
-                read_answer(hello, decoder, &mut rest).map(|version| {
+                read_answer(hello, decoder, &mut rest).map(|is_complete| {
                     let Hello { to, purpose, .. } = *hello;
-                    Some((
-                        SocketStage::Up(version?),
+                    is_complete.then_some((
+                        SocketStage::Up,
                         ConnectionEvent::Up { connection, to, purpose },
                     ))
                 })
@@ -340,7 +337,7 @@ impl SocketTable {
             Ok(None) => {}
             Ok(Some((stage, heard))) => {
                 self.heard.push_back(heard);
-                if matches!(stage, SocketStage::Up(_)) && !rest.is_empty() {
+                if matches!(stage, SocketStage::Up) && !rest.is_empty() {
                     self.heard
                         .push_back(ConnectionEvent::Bytes { connection, bytes: rest.to_vec() });
                 }
@@ -382,14 +379,14 @@ fn read_hello(decoder: &mut Decoder, bytes: &mut &[u8]) -> Result<Option<Hello>,
     }
 }
 
-/// The version of the protocol that a peer has chosen, as soon as its answer is complete.
+/// Checks the answer of a peer. True if it is complete.
 fn read_answer(
     hello: &Hello,
     decoder: &mut Decoder,
     bytes: &mut &[u8],
-) -> Result<Option<u16>, HandshakeError> {
+) -> Result<bool, HandshakeError> {
     let entry = match decoder.next(bytes).map_err(unreadable)? {
-        None => return Ok(None),
+        None => return Ok(false),
         Some(WireEntry::Message(entry)) => entry,
         Some(WireEntry::Frame { .. }) => return Err(unreadable("it did not answer")),
     };
@@ -399,7 +396,7 @@ fn read_answer(
     }
     let welcome: Welcome = decode_message(kind::WELCOME, entry).map_err(unreadable)?;
     hello.check(&welcome).map_err(|refusal| HandshakeError::Refused(hello.to, refusal))?;
-    Ok(Some(welcome.version))
+    Ok(true)
 }
 
 /// A message on a connection.

@@ -1,45 +1,38 @@
 //! The handshake and control connections between two sides whose bytes are cut anywhere.
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
-use core::mem::discriminant;
 
 use super::app::{AppConfig, AppProcess, describe_trouble, with_advice};
 use super::control::ControlLines;
-use super::executor::{ExecutorConfig, ExecutorProcess};
-use super::node::{NodeConfig, NodeProcess};
-use super::process::{ACCEPTED, Answer, Command, Process as _, ProcessEffect, ProcessInput};
+use super::process::{ACCEPTED, Process as _, ProcessEffect, ProcessInput};
 use super::sockets::{CloseCause, ConnectionEvent, LocalIdentity, SocketTable};
 use crate::api::files::{FileInfo, Files};
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::Identity;
 use crate::checkpoint::recovery::RecoveryError;
-use crate::control::health::HealthMessage;
 use crate::control::{
-    Address, AppSpec, ClientRequest, ControlMessage, LaunchOrder, Peer, ProcessId, Reply,
-    Resources, Role, WorkerOrders,
+    Address, AppSpec, ClientRequest, ControlMessage, LaunchOrder, Peer, ProcessId, Role,
 };
-use crate::executor::Program;
 use crate::fault::NoFaults;
-use crate::flow::chain::push::{Guard, Unguarded};
+use crate::flow::chain::push::Unguarded;
 use crate::id::{
-    AppId, AppTerm, Attempt, ConnectionId, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId,
-    ProcessorId, RequestId, TaskId, Token,
+    AppId, AppTerm, Attempt, ConnectionId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId,
+    RequestId, TaskId,
 };
 use crate::limits::{
-    HANDSHAKE_TIMEOUT, HEARTBEAT_INTERVAL, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MAX_V2, PING_INTERVAL,
-    SILENCE_MAX, STRANGERS_MAX,
+    HANDSHAKE_TIMEOUT, HEARTBEAT_INTERVAL, MESSAGE_BYTES_MAX, PING_INTERVAL, SILENCE_MAX,
+    STRANGERS_MAX,
 };
 use crate::link::handshake::{
-    AcceptRules, ConnectionPurpose, Hello, PeerStanding, Refusal, VERSIONS, Versions, Welcome,
+    AcceptRules, ConnectionPurpose, PeerStanding, Refusal, VERSIONS, Versions, Welcome,
 };
 use crate::message::{Deployment, Message, Partition, TaskDeployment};
-use crate::request::{IoError, StoreRequest};
-use crate::task::{QuarantinePolicy, TaskOptions, World};
+use crate::request::IoError;
+use crate::task::World;
 use crate::time::{Duration, Time, WallTime};
 use crate::wire::decode_message;
 use crate::wire::stream::{Decoder, WireEntry, encode_entry, kind};
@@ -144,7 +137,7 @@ fn whoever_is_refused_hears_why_and_whether_to_come_again() {
 fn both_ends_tell_their_people_of_another_version_once() {
     let next = VERSIONS.highest + 1;
     let (here, there) = (VERSIONS, Versions { lowest: next, highest: next + 1 });
-    let (refusal, versions) = (Refusal::Versions { here, there }, format!("versions {there}"));
+    let (refusal, versions) = (Refusal::Versions { here, there }, format!("protocol {there}"));
     let (mut a, mut b) = (sockets(A), sockets(B));
     for time in 0..2 {
         let (here, hello) = hello_of(&mut a);
@@ -207,7 +200,7 @@ fn a_peer_that_stays_silent_is_asked_and_then_dialled_anew() {
     control.send(Time(0), B, &message, &mut a, &mut out);
     let ProcessEffect::Dial { connection, .. } = out[0] else { panic!("it dials: {out:?}") };
     out.clear();
-    control.on_dialed(Time(0), connection, B, &a, &mut out);
+    control.on_dialed(Time(0), connection, B, &mut out);
     assert!(!bytes_of(&out).is_empty(), "what waited is sent");
     out.clear();
     let mut now = Time(0);
@@ -266,162 +259,11 @@ impl Files for NoFiles {
     }
 }
 
-/// A node that is linked with the leader of the masters, whose version of the protocol is given.
-/// Returns what the node does when it gets a request.
-fn asks(version: u16, request: ClientRequest) -> Vec<ProcessEffect> {
-    let masters = BTreeMap::from([(NodeId(2), address())]);
-    let mut node = NodeProcess::<NoFaults>::new(NodeConfig {
-        cluster: 9,
-        node: NodeId(1),
-        incarnation: Incarnation(7),
-        address: Address("a:1".into()),
-        masters,
-        formation: None,
-        seed: 0,
-        capacity: Resources::default(),
-        labels: BTreeMap::new(),
-    });
-    let mut tell = |input| {
-        let mut out = Vec::new();
-        let (files, guard) = (&mut NoFiles, &mut Unguarded);
-        let mut world = World { now: Time(1), wall: WallTime(0), files, guard };
-        node.handle(&mut world, input, &mut out);
-        out
-    };
-    let started = tell(ProcessInput::Start);
-    let dialed = started.iter().find_map(|effect| match effect {
-        ProcessEffect::Dial { connection, .. } => Some(*connection),
-        _ => None,
-    });
-    let connection = dialed.expect("it reports to the masters");
-    tell(ProcessInput::Dialed { connection });
-    let mut bytes = welcome_of(version);
-    let orders = WorkerOrders {
-        term: MasterTerm(1),
-        number: 1,
-        incarnation: Incarnation(7),
-        launch: Vec::new(),
-        voters: BTreeMap::new(),
-    };
-    let orders = ControlMessage::WorkerOrders(orders);
-    encode_entry(kind::CONTROL, &orders, &mut bytes).expect("short");
-    tell(ProcessInput::Received { connection, bytes });
-    let id = RequestId { client: 1, number: 1 };
-    tell(ProcessInput::Command { id: 5, command: Command::Request { id, request } })
-}
-
-#[test]
-fn a_leader_of_an_earlier_version_gets_no_request_that_it_cannot_read() {
-    assert!(!bytes_of(&asks(2, ClientRequest::Apps)).is_empty());
-    let forget = ClientRequest::Forget { node: NodeId(3) };
-    let update = ClientRequest::Update { app: AppId(1), spec: Box::default(), only_check: false };
-    let input = ClientRequest::Input { job: 1, nodes: BTreeMap::new() };
-    for (request, since) in [(forget, 3), (update, 4), (input, 5)] {
-        assert!(!bytes_of(&asks(since, request.clone())).is_empty(), "version {since} knows it");
-        let answer = asks(since - 1, request);
-        let [ProcessEffect::Answer { id: 5, answer: Answer::Reply(Reply::Refused { reason }) }] =
-            &answer[..]
-        else {
-            panic!("{answer:?}")
-        };
-        assert!(reason.contains("upgrade all nodes first"), "{reason}");
-    }
-}
-
-/// The answer of a master of this version to a hello.
-fn welcome_of(version: u16) -> Vec<u8> {
-    let mut bytes = Vec::new();
+/// The answer of a master to a hello.
+fn welcome() -> Vec<u8> {
+    let (mut bytes, version) = (Vec::new(), VERSIONS.highest);
     encode_entry(kind::WELCOME, &Welcome { version, from: B }, &mut bytes).expect("short");
     bytes
-}
-
-/// True if a connected peer of this version gets the message.
-fn is_sent(version: u16, message: &ControlMessage) -> bool {
-    let (mut a, mut control, mut out) = (sockets(A), ControlLines::default(), Vec::new());
-    control.set_address(B, &address());
-    control.send(Time(0), B, &refusal(1), &mut a, &mut out);
-    let ProcessEffect::Dial { connection, .. } = out[0] else { panic!("it dials: {out:?}") };
-    a.handle(Time(0), ProcessInput::Dialed { connection }, &mut out);
-    received(&mut a, connection, &welcome_of(version));
-    control.on_dialed(Time(0), connection, B, &a, &mut out);
-    out.clear();
-    control.send(Time(0), B, message, &mut a, &mut out);
-    !bytes_of(&out).is_empty()
-}
-
-fn refusal(bytes: usize) -> ControlMessage {
-    let reply = Reply::Refused { reason: "x".repeat(bytes) };
-    ControlMessage::Reply { id: RequestId { client: 1, number: 1 }, reply }
-}
-
-#[test]
-fn the_first_release_gets_no_message_that_is_too_long_for_it() {
-    assert_eq!([2, 3].map(|it| is_sent(it, &refusal(MESSAGE_BYTES_MAX_V2))), [false, true]);
-}
-
-/// A driver that times steps, as receipts need it.
-struct Timing;
-
-impl Guard for Timing {
-    fn run(&mut self, call: &mut dyn FnMut()) -> Result<(), String> {
-        Unguarded.run(call)
-    }
-
-    fn now(&self) -> Option<Time> {
-        Some(Time(1))
-    }
-}
-
-/// An executor without tasks, which a peer of this version has dialled.
-fn dialled_executor(from: Peer, highest: u16) -> ExecutorProcess<NoFaults> {
-    let process = ProcessId { app: AppId(1), role: Role::Executor(ExecutorId(2)) };
-    let options = TaskOptions { align: true, quarantine: QuarantinePolicy::Keep };
-    let mut executor = ExecutorProcess::new(ExecutorConfig {
-        cluster: 9,
-        order: LaunchOrder { process, spec: AppSpec::default(), token: 5 },
-        incarnation: Incarnation(7),
-        program: Program { graph: Default::default(), factories: Vec::new(), options }.into(),
-        memory: 0,
-    });
-    let (to, purpose) =
-        (Peer::Executor(AppId(1), ExecutorId(2)), ConnectionPurpose::Link { session: 1 });
-    let hello = Hello {
-        versions: Versions { lowest: 2, highest },
-        cluster: 9,
-        from,
-        to,
-        token: 5,
-        purpose,
-    };
-    let (connection, mut bytes) = (ConnectionId(ACCEPTED | 1), Vec::new());
-    encode_entry(kind::HELLO, &hello, &mut bytes).expect("it is short");
-    let world =
-        &mut World { now: Time(1), wall: WallTime(0), files: &mut NoFiles, guard: &mut Timing };
-    for input in
-        [ProcessInput::Accepted { connection }, ProcessInput::Received { connection, bytes }]
-    {
-        executor.handle(world, input, &mut Vec::new());
-    }
-    assert_eq!(executor.links().count(), 1);
-    executor
-}
-
-#[test]
-fn a_peer_of_protocol_12_gets_no_receipts_and_no_complaints() {
-    for (version, knows) in [(12, false), (13, true)] {
-        let health = ControlMessage::Health(HealthMessage::Witness(address()));
-        assert_eq!(is_sent(version, &health), knows);
-
-        let executor = dialled_executor(Peer::Executor(AppId(1), ExecutorId(1)), version);
-        assert_eq!(executor.links().any(|(_, link)| link.gives_receipts), knows);
-
-        let mut executor = dialled_executor(Peer::AppMaster(AppId(1), AppTerm(1)), version);
-        let queued = |it: &ExecutorProcess<_>| it.links().map(|it| it.1.allocated()).sum::<usize>();
-        let before = queued(&executor);
-        executor.store.on_request(Time(1), Token(1), &StoreRequest::Get { name: "log/1".into() });
-        executor.send_complaints(Time(1) + Duration::from_secs(60));
-        assert_eq!(queued(&executor) > before, knows);
-    }
 }
 
 #[test]
@@ -431,12 +273,13 @@ fn of_many_peers_only_those_that_are_needed_stay_known() {
     [B, master, left].iter().for_each(|peer| control.set_address(*peer, &address()));
     control.send(Time(1), B, &ControlMessage::AskTurn, &mut a, &mut out);
     let ProcessEffect::Dial { connection, .. } = out[0] else { panic!("it dials: {out:?}") };
-    assert!(!control.forget_idle(3, |_| false), "it does not know many");
-    assert!(control.forget_idle(2, |peer| peer == master));
+    control.forget_idle(3, |_| false);
+    assert!(control.address(left).is_some(), "it does not know many");
+    control.forget_idle(2, |peer| peer == master);
     out.clear();
     control.send(Time(2), left, &ControlMessage::AskTurn, &mut a, &mut out);
     assert_eq!(out, vec![]);
-    control.on_dialed(Time(2), connection, B, &a, &mut out);
+    control.on_dialed(Time(2), connection, B, &mut out);
     control.send(Time(2), master, &ControlMessage::AskTurn, &mut a, &mut out);
     assert!(matches!(out[..], [ProcessEffect::Write { .. }, ProcessEffect::Dial { .. }]));
 }
@@ -503,9 +346,8 @@ fn an_app_ends_if_an_executor_has_more_files_than_its_orders_can_name() {
     assert!(app.app_master().outcome().is_some());
 }
 
-/// What an app master that is in trouble reports to a master of this version. The report that has
-/// waited for the connection has to be of the same kind as the next one.
-fn reports(version: u16) -> ControlMessage {
+#[test]
+fn a_report_has_the_trouble_of_its_app_also_if_it_has_waited_for_the_connection() {
     let config = config(AppPlan::new(Identity::default(), 1));
     let mut app = AppProcess::<NoFaults>::refusing(config, "it has no input".into());
     app.trouble = Some(("the disk is full".into(), Epoch(0)));
@@ -522,19 +364,19 @@ fn reports(version: u16) -> ControlMessage {
     });
     let connection = dialed.expect("it reports to the masters");
     tell(Time(1), ProcessInput::Dialed { connection });
-    let welcome = ProcessInput::Received { connection, bytes: welcome_of(version) };
+    let welcome = ProcessInput::Received { connection, bytes: welcome() };
     let inputs = [(Time(1), welcome), (Time(1) + HEARTBEAT_INTERVAL, ProcessInput::Timeout)];
-    let [first, next]: [ControlMessage; 2] = inputs.map(|(now, input)| {
+    for (now, input) in inputs {
         let bytes = bytes_of(&tell(now, input));
         let mut decoder = Decoder::new();
         decoder.admit();
         let mut input = bytes.as_slice();
         let entry = decoder.next(&mut input);
         let Ok(Some(WireEntry::Message(entry))) = entry else { panic!("{entry:?}") };
-        decode_message(kind::CONTROL, entry).expect("it is a report")
-    });
-    assert_eq!(discriminant(&first), discriminant(&next), "{first:?}, then {next:?}");
-    next
+        let said = decode_message(kind::CONTROL, entry);
+        let Ok(ControlMessage::AppReport(report)) = said else { panic!("{said:?}") };
+        assert_eq!(report.trouble, "the disk is full");
+    }
 }
 
 #[test]
@@ -555,23 +397,4 @@ fn an_app_that_lacks_an_option_says_how_to_give_it_one() {
     let advice = "with `--fresh`. On a cluster, give the job an option with `gear-node update \
                   words BINARY -- ARGS`";
     assert!(text.contains(advice), "{text}");
-}
-
-#[test]
-fn an_earlier_master_gets_reports_that_it_can_read() {
-    assert!(matches!(reports(3), ControlMessage::AppReport(_)));
-    let ControlMessage::TroubledReport { trouble, .. } = reports(4) else {
-        panic!("a later one hears of the trouble")
-    };
-    assert_eq!(trouble, "the disk is full");
-    assert!(matches!(reports(5), ControlMessage::TroubledReport { .. }));
-    let ControlMessage::ProgressReport { records, trouble, .. } = reports(6) else {
-        panic!("a still later one hears of the records, too")
-    };
-    assert_eq!((records, trouble.as_str()), (0, "the disk is full"));
-    assert!(matches!(reports(10), ControlMessage::ProgressReport { .. }));
-    let ControlMessage::OriginReport { found, trouble, .. } = reports(11) else {
-        panic!("the latest ones hear what the app master has found")
-    };
-    assert_eq!((found.epoch, trouble.as_str()), (Epoch(0), "the disk is full"));
 }

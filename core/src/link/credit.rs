@@ -7,7 +7,7 @@
 //! `sender's credit + bytes and credit in flight + bytes not processed = window`.
 //!
 //! How long records wait is decided by the sender, which gets receipts for that. So the window is
-//! as large as it may be. Only for a sender of an earlier version, it is the number of bytes that
+//! as large as it may be. Only for a sender without receipts, it is the number of bytes that
 //! the task processes in [`CHANNEL_IN_FLIGHT_TARGET`].
 //!
 //! Credit is sent in parts of the window, and not after each batch. Credit that was granted but not

@@ -14,41 +14,13 @@ use crate::id::AppTerm;
 
 /// The versions of the protocol that this build reads and writes on connections.
 ///
-/// The rule: if a change makes one of two builds unable to read what the other one writes, raise
-/// `highest`, and leave `lowest` one behind. This includes changes between releases. It applies to
-/// the types of messages, to everything inside them, and to the way in which they are framed. A
-/// test computes a digest of the definitions, and names the two numbers to change.
+/// Each release has one version. Processes of the same version work together, so their nodes can be
+/// upgraded one after the other. After a release, raise it with the first change that makes one of
+/// two builds unable to read what the other one writes. That applies to the types of messages, to
+/// everything inside them, and to their framing. A test computes a digest of the definitions.
 ///
-/// Nodes are upgraded one after the other, so builds of two neighbouring versions have to work
-/// together. They agree on the newest version that both know, and write what the older one reads.
-/// Version 2 is the first that was released. Version 3 adds [`Request::Forget`], version 4
-/// [`ControlMessage::TroubledReport`] and [`Request::Update`], version 5 [`Request::Input`],
-/// version 6 [`Command::Scale`], version 7 [`Command::Leave`], version 8 [`Command::ReplayGroup`],
-/// and version 9 [`ControlMessage::Successor`] and [`Request::CallOff`]. No process sends them to
-/// one that cannot read them, so version 2 is still read.
-///
-/// Version 6 adds [`ProgressReport`](crate::control::ControlMessage::ProgressReport). With
-/// version 10, an executor can let a task continue whose senders are replaced. Version 11 adds
-/// [`OriginReport`](crate::control::ControlMessage::OriginReport). With version 12, sources [wait
-/// for each other](crate::pace). With version 13, readers send
-/// [receipts](crate::message::Message::Receipts), processes [complain](crate::control::Complaint)
-/// about what they cannot reach, masters answer
-/// [`ClientRequest::Health`](crate::control::ClientRequest::Health), and tasks read state in an LSM
-/// tree. With version 14, sinks show their [last records](crate::tail), and apps [ask for
-/// executors](crate::control::Demand). With version 15, tasks read SST files whose entries share
-/// their keys, masters [claim their votes](crate::control::VoteClaim), and apps [give executors
-/// back](crate::control::ScalingAllowance).
-///
-/// [`Request::CallOff`]: crate::control::Request::CallOff
-/// [`Request::Forget`]: crate::control::Request::Forget
-/// [`Request::Input`]: crate::control::Request::Input
-/// [`Request::Update`]: crate::control::Request::Update
-/// [`Command::Scale`]: crate::host::command::Command::Scale
-/// [`Command::Leave`]: crate::host::command::Command::Leave
-/// [`Command::ReplayGroup`]: crate::host::command::Command::ReplayGroup
-/// [`ControlMessage::Successor`]: crate::control::ControlMessage::Successor
-/// [`ControlMessage::TroubledReport`]: crate::control::ControlMessage::TroubledReport
-pub const VERSIONS: Versions = Versions { lowest: 2, highest: 15 };
+/// The handshake itself never changes, so that any two builds can say why they refuse each other.
+pub const VERSIONS: Versions = Versions { lowest: 16, highest: 16 };
 
 /// A range of protocol versions, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -70,7 +42,8 @@ impl Versions {
 
 impl fmt::Display for Versions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} to {}", self.lowest, self.highest)
+        let Self { lowest, highest } = self;
+        if lowest == highest { write!(f, "{lowest}") } else { write!(f, "{lowest} to {highest}") }
     }
 }
 
@@ -118,8 +91,9 @@ pub struct Welcome {
 pub enum Refusal {
     /// The two sides have no version in common.
     #[error(
-        "the connecting process supports versions {there} of the protocol, the other one {here}; \
-         upgrade the nodes one version at a time"
+        "the connecting process has protocol {there}, and the other one {here}, so their versions \
+         of Gear cannot work together; stop the apps, upgrade all nodes, and update each app with \
+         a program that is built with the nodes' version"
     )]
     Versions {
         /// The versions of the side that listens.
@@ -327,10 +301,7 @@ mod tests {
         let there = Versions { lowest: next, highest: next + 1 };
         let versions = Refusal::Versions { here: VERSIONS, there };
         assert_eq!(refused(Hello { versions: there, ..HELLO }), versions);
-        let says = format!(
-            "the connecting process supports versions {there} of the protocol, the other one \
-             {VERSIONS};"
-        );
+        let says = format!("the connecting process has protocol {there}, and the other one 16,");
         assert!(versions.to_string().starts_with(&says), "{versions}");
         let cluster = Refusal::Cluster { here: 7, there: 8 };
         assert_eq!(refused(Hello { cluster: 8, ..HELLO }), cluster);

@@ -69,7 +69,6 @@ use core::marker::PhantomData;
 
 pub use credit::{CreditError, ReceiverFigures, SenderFigures, check_credit};
 pub use error::{LinkError, LostReason};
-pub(crate) use receipts::RECEIPTS_SINCE;
 
 use crate::control::Peer;
 use crate::fault::{Fault, Faults, NoFaults, Rare};

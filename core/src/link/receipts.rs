@@ -1,10 +1,10 @@
 //! Credit and receipts on a link.
 //!
 //! A sender keeps its [window by delay](crate::flow::outputs), so it has to hear soon what its
-//! reader has processed. Since version 13 of the protocol, a *receipt* says so, and brings the
-//! credit with it. One message has the receipts of all channels.
+//! reader has processed. A *receipt* says so, and brings the credit with it. One message
+//! has the receipts of all channels.
 //!
-//! With a peer of an earlier version there is only credit, which comes in quarters of a large
+//! Drivers without a clock for steps have only credit, which comes in quarters of a large
 //! window. Then the receiver narrows this window by itself if its task is slow.
 
 use alloc::vec::Vec;
@@ -15,9 +15,6 @@ use crate::id::{Attempt, ChannelId};
 use crate::limits::BATCH_BYTES;
 use crate::message::Message;
 use crate::time::Time;
-
-/// The first version of the protocol that has [`Message::Receipts`].
-pub(crate) const RECEIPTS_SINCE: u16 = 13;
 
 impl<F: Faults> Link<F> {
     /// The peer expects receipts. This has to be known before its first batch is processed.

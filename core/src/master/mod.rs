@@ -20,7 +20,7 @@ use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 
-use duties::{AppNews, HeardWorkers, LeaderMemory};
+use duties::{HeardWorkers, LeaderMemory};
 pub use quorum::QuorumMessage;
 use quorum::{
     Formation, Quorum, QuorumConfig, QuorumEffect, QuorumInput, QuorumRole, UpdateNumber,
@@ -29,8 +29,8 @@ use quorum::{
 use state::State;
 
 use crate::control::{
-    Address, AppOrders, ClientRequest, ClusterStatus, ControlMessage, Peer, Reply, WorkerOrders,
-    WorkerStatus,
+    Address, AppOrders, AppReport, ClientRequest, ClusterStatus, ControlMessage, Peer, Reply,
+    WorkerOrders, WorkerStatus,
 };
 use crate::fault::{Fault, Faults, NoFaults};
 use crate::id::{Incarnation, MasterTerm, NodeId, RequestId, Token};
@@ -348,27 +348,7 @@ impl<F: Faults> Master<F> {
                     self.send_voters([from], said);
                 }
             }
-            ControlMessage::AppReport(report) => {
-                self.on_app_report(now, from, AppNews::from(report), said);
-            }
-            ControlMessage::TroubledReport { report, trouble } => {
-                let news = AppNews { trouble, ..AppNews::from(report) };
-                self.on_app_report(now, from, news, said);
-            }
-            ControlMessage::ProgressReport { report, records, trouble } => {
-                let news = AppNews { records: Some(records), trouble, ..AppNews::from(report) };
-                self.on_app_report(now, from, news, said);
-            }
-            ControlMessage::OriginReport { report, records, trouble, found } => {
-                let (records, found) = (Some(records), Some(found));
-                let news = AppNews { report, records, trouble, found, demand: None };
-                self.on_app_report(now, from, news, said);
-            }
-            ControlMessage::DemandReport { report, records, trouble, found, demand } => {
-                let (records, found) = (Some(records), Some(found));
-                let news = AppNews { report, records, trouble, found, demand: Some(*demand) };
-                self.on_app_report(now, from, news, said);
-            }
+            ControlMessage::AppReport(report) => self.on_app_report(now, from, report, said),
             ControlMessage::Health(message) => {
                 if let Some((leader, state)) = self.active_leader() {
                     leader.hear_health(now, from, message, state);
@@ -388,14 +368,14 @@ impl<F: Faults> Master<F> {
         &mut self,
         now: Time,
         from: Peer,
-        news: AppNews,
+        report: AppReport,
         said: &mut Vec<MasterEffect>,
     ) {
-        if from != Peer::AppMaster(news.report.app, news.report.term) {
+        if from != Peer::AppMaster(report.app, report.term) {
             return;
         }
         if let Some((leader, state)) = self.active_leader() {
-            leader.hear_app(now, news, state, said);
+            leader.hear_app(now, report, state, said);
         }
     }
 

@@ -22,8 +22,7 @@ use crate::control::{AppOutcome, Peer};
 use crate::id::{AppId, AppTerm, Attempt, Epoch, ExecutorId, ProcessorId, TaskId};
 use crate::time::{Duration, EventTime};
 
-/// The name under which [`TaskFigures::connector`] has [`TaskFigures::busy`]. Peers of earlier
-/// builds could not read a further field, but they pass on a metric that they do not know.
+/// The name under which [`TaskFigures::connector`] has [`TaskFigures::busy`].
 pub const BUSY: &str = "busy_microseconds";
 /// The name under which [`TaskFigures::connector`] has [`TaskFigures::sampled`], as for [`BUSY`].
 pub const SAMPLED: &str = "sampled_microseconds";
@@ -193,7 +192,6 @@ impl TaskFigures {
 
     /// The time that the task has spent in its time slices: in its operators, its connector and its
     /// snapshots, also while one of their calls waits. Tasks that share a thread share its time.
-    /// Tasks of earlier builds do not measure it.
     #[must_use]
     pub fn busy(&self) -> Option<Duration> {
         self.sum_of(BUSY).map(Duration::from_micros)
@@ -207,14 +205,13 @@ impl TaskFigures {
     }
 
     /// When these metrics were read, on the monotonic clock of the task's process. Only the
-    /// executors of a cluster say so, and not those of earlier builds.
+    /// executors of a cluster say so.
     #[must_use]
     pub fn sampled(&self) -> Option<Duration> {
         self.sum_of(SAMPLED).map(Duration::from_micros)
     }
 
     /// True if the task holds back no event time, because all of its partitions or inputs are idle.
-    /// Tasks of earlier builds do not say so.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.connector.iter().any(|figure| figure.name == IDLE)

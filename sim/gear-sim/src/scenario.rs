@@ -133,12 +133,6 @@ const ALL: &[Scenario] = &[
         shrinks: false,
     },
     Scenario {
-        name: cluster::releases::NAME,
-        about: "the cluster with some nodes and jobs that have the protocol of an earlier release",
-        run: cluster::releases::run,
-        shrinks: true,
-    },
-    Scenario {
         name: cluster::TABLES_NAME,
         about: "the cluster with a job whose operators read a table, and which is scaled",
         run: cluster::run_tables,

@@ -16,7 +16,7 @@ use crate::direct::catch;
 use crate::random::Part;
 
 /// Of 1,000 runs, those whose executors have a clock for their steps, as in production. The others
-/// keep no windows by delay and give no receipts, like executors of earlier versions.
+/// keep no windows by delay and give no receipts.
 const TIMED: u64 = 600;
 /// The watching thread looks ten times a second, so it finds a long time slice this late at worst.
 const PAUSE_AFTER: Duration = SLOW_CALL.saturating_add(Duration::from_millis(200));

@@ -114,16 +114,6 @@ bugs! {
     found_without_listening: FoundWithoutListening, 50, "a second cluster";
 }
 
-fn in_upgrade(bug: Bug, known: u64, rule: &str) {
-    let run = scenario::find("upgrade").expect("the scenario is known").run;
-    bug::found_in(run, bug, known, rule, 0..SEEDS);
-}
-
-bugs! {
-    Fault, in_upgrade;
-    receipts_to_any_version: ReceiptsToAnyVersion, 337, "upgrade:";
-}
-
 /// Each bug in changes of the parallelism must be found within this many seeds of `scaled`. They
 /// take ten times as long as others.
 const SCALED_SEEDS: u64 = 300;

@@ -106,13 +106,6 @@ fn nodes_found_one_cluster() {
 }
 
 #[test]
-fn no_process_gets_a_message_that_is_too_new_for_it() {
-    let all = run_seeds(320, |seed| run_named("upgrade", seed));
-    let is_mixed = all.rare.contains_key("a new executor wrote to one of an earlier release");
-    assert!(is_mixed || !all_seeds(), "{:?}", all.rare);
-}
-
-#[test]
 fn seeds_of_overload_that_failed_stay_right() {
     // An executor gave up its app master after a call of 4 s (two seeds). Two executors worked only
     // in turn, because each had the other's sink. Windows opened wide in front of a task that
@@ -187,7 +180,7 @@ fn connectors_of_the_kit_count_each_record_once() {
 }
 
 /// The scenarios that draw everything from the seed. They have tests of their own.
-const RANDOM: [&str; 20] = [
+const RANDOM: [&str; 19] = [
     "large-state",
     "large-cluster",
     "embedded",
@@ -204,7 +197,6 @@ const RANDOM: [&str; 20] = [
     "autoscaling",
     "memory",
     "founding",
-    "upgrade",
     "tables",
     "kit",
     "turmoil",

@@ -7,8 +7,6 @@ use std::io::Write;
 use std::ops::RangeInclusive;
 use std::process::Command;
 
-use gear_core::control::{ControlMessage, LaunchOrder};
-use gear_core::host::process::{Answer, Command as ProcessCommand};
 use gear_core::link::handshake::{Hello, Refusal, Welcome};
 use gear_core::master::state::State;
 use gear_core::wire::message::HEADER_BYTES;
@@ -52,7 +50,7 @@ fn sorted(room: &Room, folder: &str) -> Vec<String> {
 const SINKS: [&str; 6] = ["minutes", "regular", "texts", "total", "windows", "words"];
 
 #[test]
-fn messages_of_the_releases_are_read_and_written_unchanged() {
+fn the_handshakes_and_the_masters_state_of_the_releases_are_read_and_written_unchanged() {
     fn check<T: Serialize + DeserializeOwned + Debug>(content: &[u8]) {
         let mut message = vec![1, 0, 0, 0];
         let sum = crc32c::crc32c_append(crc32c::crc32c(&message), content);
@@ -78,10 +76,6 @@ fn messages_of_the_releases_are_read_and_written_unchanged() {
             "Hello" => check::<Hello>(&bytes),
             "Welcome" => check::<Welcome>(&bytes),
             "Refusal" => check::<Refusal>(&bytes),
-            "ControlMessage" => check::<ControlMessage>(&bytes),
-            "LaunchOrder" => check::<LaunchOrder>(&bytes),
-            "Command" => check::<ProcessCommand>(&bytes),
-            "Answer" => check::<Answer>(&bytes),
             "State" => check::<State>(&bytes),
             _ => panic!("a type without a check: {name}"),
         }

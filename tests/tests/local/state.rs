@@ -117,7 +117,7 @@ fn a_key_that_is_split_into_pages_is_shown_as_a_whole_also_after_a_kill() {
         feed(&room, &mut job, &lines(2_000..2_500), 2_500);
         let _ = job.kill();
         operators.map(|operator| {
-            let paged = [lsm::PAGES_VERSION, lsm::LSM_FORMATS[3].0].map(|it| it as u8);
+            let paged = [lsm::PAGES_VERSION, lsm::LSM_FORMATS[3]].map(|it| it as u8);
             let has_pages = |path: &PathBuf| {
                 path.to_string_lossy().contains(&format!("state/{operator}-"))
                     && fs::read(path).is_ok_and(|it| paged.iter().any(|own| it.get(4) == Some(own)))

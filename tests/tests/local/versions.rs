@@ -8,29 +8,7 @@ use gear_core::link::handshake::VERSIONS;
 use gear_tests::{repository_files, root};
 
 /// The version, and the digest of the definitions that belong to it.
-const DIGESTED: (u16, u64) = (15, 0x8f96_dace_fe99_95a3);
-
-/// The version of the last release, and its constants that say since when a peer knows something.
-const RELEASED: (u16, [&str; 15]) = (
-    14,
-    [
-        "AUTOSCALING",
-        "GROUPS",
-        "HEALTH",
-        "LEAVE",
-        "LSM_VERSION",
-        "ORIGIN",
-        "PACE",
-        "PAGES_VERSION",
-        "PROGRESS",
-        "RECEIPTS",
-        "SCALE",
-        "SNAPSHOT_VERSION",
-        "SUCCESSOR",
-        "TAIL",
-        "TROUBLE",
-    ],
-);
+const DIGESTED: (u16, u64) = (16, 0x4155_76c6_e16e_3b3c);
 
 /// Types outside of `core` that a node and the processes of jobs exchange.
 const OF_CHILDREN: [&str; 2] =
@@ -106,23 +84,8 @@ fn the_version_of_what_is_said_is_raised_with_its_definitions() {
     let found = (VERSIONS.highest, digest(&text.join("\n")));
     assert!(
         found == DIGESTED,
-        "the types that processes exchange or store have changed: if an older build no longer \
-         reads what this one says, raise VERSIONS in core/src/link/handshake.rs (see the rule \
-         there); then DIGESTED here is {found:#x?} instead of {DIGESTED:#x?}"
+        "the types that processes exchange or store have changed: a stored type needs a migration, \
+         and a released protocol the next number (see VERSIONS in core/src/link/handshake.rs); \
+         then DIGESTED here is {found:#x?} instead of {DIGESTED:#x?}"
     );
-}
-
-#[test]
-fn nothing_new_is_expected_of_a_released_version() {
-    let mut expected = Vec::new();
-    for path in repository_files().into_iter().filter(|path| path.starts_with("core/src")) {
-        let text = fs::read_to_string(root().join(path)).expect("it is text");
-        for (before, version) in text.lines().filter_map(|it| it.split_once("_SINCE: u16 = ")) {
-            if version.trim_end_matches(';').parse::<u16>().expect("a number") <= RELEASED.0 {
-                expected.extend(before.rsplit(' ').next().map(str::to_owned));
-            }
-        }
-    }
-    expected.sort();
-    assert_eq!(expected, RELEASED.1, "what the release lacks needs a later version");
 }

@@ -58,7 +58,7 @@ pub(super) struct Autoscaler {
     sampled: Attempt,
     /// How many workers the leader has named last.
     workers: u32,
-    /// None if the leader is of an earlier version.
+    /// None until the leader has answered.
     allowance: Option<ScalingAllowance>,
     supply: ExecutorSupply,
     /// The executors before and after the step that is under way.
@@ -252,8 +252,6 @@ impl<F: Faults> AppMaster<F> {
     /// that grants executors, an app that has shrunk could not grow again.
     pub(crate) fn on_may_scale(&mut self, now: Time, workers: u32, out: &mut Vec<Effect>) {
         let Some(scaler) = &mut self.autoscaler else { return };
-        // Only a leader of an earlier version allows a step without having ended the hold.
-        scaler.allowance.take_if(|it| it.is_held);
         if workers > core::mem::replace(&mut scaler.workers, workers) {
             scaler.policy.iter_mut().for_each(ScalingPolicy::on_node_joined);
         }

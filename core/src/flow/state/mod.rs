@@ -46,8 +46,8 @@ pub(crate) use merge::LastObjects;
 pub(crate) use merge::merge;
 pub(crate) use restore::undecodable;
 pub use snapshot::{
-    HEADER as SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE, Section, Snapshot,
-    SnapshotError, SnapshotReader, SnapshotWriter, has_newest_format,
+    SNAPSHOT_VERSION, Section, Snapshot, SnapshotError, SnapshotReader, SnapshotWriter,
+    has_newest_format,
 };
 #[doc(hidden)]
 pub use source::{Page, SourceState};

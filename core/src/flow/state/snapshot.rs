@@ -35,13 +35,10 @@ use crate::id::Epoch;
 const MAGIC: [u8; 4] = *b"GSNP";
 /// The newest format that is written and read.
 pub const SNAPSHOT_VERSION: u16 = 2;
-/// The first version of the protocol between processes whose builds read this format. A job's
-/// binary says which protocol it knows, but not which snapshots it reads.
-pub const SNAPSHOT_VERSION_SINCE: u16 = 9;
 /// The format of snapshots whose values are all whole.
 const WHOLE_VALUES_VERSION: u16 = 1;
 /// The length of the beginning of a snapshot, which says its format.
-pub const HEADER: usize = 6;
+pub(super) const HEADER: usize = 6;
 /// To combine two checksums takes longer than to read this many bytes again.
 const COMBINED_BYTES_MIN: usize = 256 << 10;
 const FOOTER: usize = 12;
@@ -62,7 +59,7 @@ pub enum SnapshotError {
         "the snapshot has format version {found}, this program reads versions up to \
          {SNAPSHOT_VERSION}, and {LSM_VERSION} to {} for a large state: use the program that \
          wrote it",
-        LSM_FORMATS[LSM_FORMATS.len() - 1].0
+        LSM_FORMATS[LSM_FORMATS.len() - 1]
     )]
     Version {
         /// Its version.

@@ -6,7 +6,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::autoscaling::ScalingLog;
-use super::versions::attribution::StartEpoch;
 use super::versions::handover::awaits_executors;
 use super::{COMMITTED_INTERVAL, LeaderView, StateChange, WorkerReports};
 use crate::collect::CollectMap;
@@ -18,27 +17,6 @@ use crate::master::state::{App, State};
 use crate::request::{Level, Notice};
 use crate::time::Time;
 
-/// What an app master reports.
-#[derive(Clone, Debug)]
-pub(in crate::master) struct AppNews {
-    pub(in crate::master) report: AppReport,
-    /// Records that the sources had read up to the last committed epoch; none if the app master
-    /// does not say so, because it is of an earlier version.
-    pub(in crate::master) records: Option<u64>,
-    /// What keeps the app from going on; empty if nothing does.
-    pub(in crate::master) trouble: String,
-    /// What the app master has found in the commit log; none if it is of an earlier version.
-    pub(in crate::master) found: Option<FoundEpoch>,
-    /// None unless the app has a range of executors.
-    pub(in crate::master) demand: Option<Demand>,
-}
-
-impl From<AppReport> for AppNews {
-    fn from(report: AppReport) -> Self {
-        Self { report, records: None, trouble: String::new(), found: None, demand: None }
-    }
-}
-
 /// The last report that this leader got from an app master.
 #[derive(Clone, Debug)]
 pub(super) struct LastReport {
@@ -47,9 +25,9 @@ pub(super) struct LastReport {
     number: u64,
     /// The app's executors that the app master has given up, and when this leader first heard so.
     pub(super) lost: BTreeMap<ExecutorId, Time>,
-    pub(super) origin: StartEpoch,
+    pub(super) found: FoundEpoch,
     pub(super) committed: Epoch,
-    records: Option<u64>,
+    records: u64,
     pub(super) outcome: Option<AppOutcome>,
     /// What keeps the app from going on; empty if nothing does.
     pub(super) trouble: String,
@@ -69,46 +47,47 @@ impl AppReports {
         &mut self,
         workers: &WorkerReports,
         now: Time,
-        news: AppNews,
+        report: AppReport,
         state: &State,
         out: &mut Vec<MasterEffect>,
     ) -> bool {
-        let AppNews { report, records, trouble, found, demand } = news;
-        let AppReport { app: id, term, number, lost, committed, outcome } = report;
+        let AppReport {
+            app: id,
+            term,
+            number,
+            lost,
+            committed,
+            records,
+            found,
+            trouble,
+            demand,
+            outcome,
+        } = report;
         let Some(app) = state.app(id).filter(|app| app.outcome.is_none() && app.term() == term)
         else {
             return false;
         };
-        let last = self.0.get(&id);
-        let before = last.filter(|heard| heard.term == term);
+        let before = self.0.get(&id).filter(|heard| heard.term == term);
         if before.is_some_and(|heard| heard.number >= number) {
             return false;
         }
-        // The first epoch that an app master reports is the one that it has found. A leader that
-        // did not start this app master may hear an old report first.
+        // A leader that did not start this app master may have stored its own epochs already.
         let process = ProcessId { app: id, role: Role::AppMaster(term) };
-        let is_found = match before {
-            Some(heard) => heard.committed == Epoch(0),
+        let is_news = match before {
+            Some(heard) => heard.found.epoch == Epoch(0),
             None => workers.has_assigned(process),
         };
-        if is_found && committed > Epoch(0) && committed < app.committed.0 {
+        if is_news && found.epoch > Epoch(0) && found.epoch < app.committed.0 {
             let text = format!(
-                "{id} `{}` continues from {committed}, but {} had committed: the checkpoint store \
+                "{id} `{}` continues from {}, but {} had committed: the checkpoint store \
                  has lost the later epochs, for example because an older copy was restored. Output \
                  that the app has written since then can be there twice",
                 app.spec().name,
+                found.epoch,
                 app.committed.0
             );
             out.push(MasterEffect::Notice(Notice { level: Level::Warning, text }));
         }
-        let misses_none = match last {
-            Some(heard) => heard.term == term && heard.number + 1 == number,
-            None => is_found && number == 1,
-        };
-        let origin = match found {
-            Some(found) => StartEpoch::Reported(found),
-            None => StartEpoch::guess(last.map(|heard| heard.origin), committed, misses_none, app),
-        };
         let owned = |executor: &ExecutorId| app.executors.get(executor.0.into()).is_some();
         let since = |executor: &ExecutorId| before?.lost.get(executor).copied();
         let lost = lost
@@ -128,12 +107,12 @@ impl AppReports {
             term,
             number,
             lost,
-            origin,
+            found,
             committed,
             records,
             outcome,
             trouble,
-            demand,
+            demand: demand.map(|it| *it),
             decisions,
         };
         self.0.insert(id, heard);
@@ -150,9 +129,9 @@ impl AppReports {
         self.0.get(&id).map_or(Epoch(0), |heard| heard.committed)
     }
 
-    /// The records that an app had read up to this epoch; none if its app master has not said it.
+    /// The records that an app had read up to this epoch; none before its first report.
     pub(super) fn heard_records(&self, id: AppId) -> Option<u64> {
-        self.0.get(&id)?.records
+        self.0.get(&id).map(|heard| heard.records)
     }
 
     /// The last committed epoch of an app. If the app continues another one, the first epoch that
@@ -186,7 +165,7 @@ pub(super) fn take_app_reports(view: &LeaderView<'_>, noted: &mut Time, change: 
         {
             change_of_app.committed = Max(heard.committed);
             if is_first {
-                view.versions.credit_earlier(id, app, heard.origin, change);
+                view.versions.credit_earlier(id, app, heard.found, change);
             }
         }
         let ends = |outcome: &AppOutcome| {

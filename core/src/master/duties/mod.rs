@@ -53,8 +53,8 @@ use core::marker::PhantomData;
 use super::quorum::UpdateNumber;
 use super::state::{App, AppMasterRecord, Assignment, State};
 use crate::control::{
-    ControlMessage, HealthMessage, Peer, ProcessId, RemovalReason, Reply, ScalingAllowance,
-    WorkerReport,
+    AppReport, ControlMessage, HealthMessage, Peer, ProcessId, RemovalReason, Reply,
+    ScalingAllowance, WorkerReport,
 };
 use crate::crdt::{Lattice as _, Register, Stamp};
 use crate::fault::Faults;
@@ -64,7 +64,6 @@ use crate::master::{MasterEffect, reply};
 use crate::request::{Level, Notice};
 use crate::scheduler::Scheduler;
 use crate::time::{Duration, Time};
-pub(super) use apps::AppNews;
 use apps::AppReports;
 use health::HostHealth;
 pub(super) use hearing::HeardWorkers;
@@ -438,13 +437,13 @@ impl<F: Faults> LeaderMemory<F> {
     pub(super) fn hear_app(
         &mut self,
         now: Time,
-        news: AppNews,
+        report: AppReport,
         state: &State,
         out: &mut Vec<MasterEffect>,
     ) {
-        let (app, term) = (news.report.app, news.report.term);
-        let has_range = news.demand.is_some();
-        self.needs_decision |= self.apps.take_app_report(&self.workers, now, news, state, out);
+        let (app, term) = (report.app, report.term);
+        let has_range = report.demand.is_some();
+        self.needs_decision |= self.apps.take_app_report(&self.workers, now, report, state, out);
         self.sender(state, out).answer_app(app, term);
         let Some(known) = state.app(app).filter(|_| has_range) else { return };
         let (to, is_held) = (Peer::AppMaster(app, term), state.is_held(known));

@@ -1,11 +1,9 @@
-//! For which version of an app a committed epoch counts. An app master reports the term of the
-//! epoch that it has found only where a test calls [`finds`].
+//! For which version of an app a committed epoch counts. An app master finds the last epoch that
+//! was reported, unless a test calls [`finds`].
 
 use super::updates::{Cluster, SECOND, binary, fail, reach, update, with_app, with_app_on};
 use super::world::{app_master, spec};
-use crate::control::{
-    AppOutcome, AppSpec, ClientRequest, ControlMessage, DesiredState, FoundEpoch, Peer, Reply,
-};
+use crate::control::{AppOutcome, AppSpec, ClientRequest, DesiredState, FoundEpoch, Peer, Reply};
 use crate::id::{AppId, AppTerm, Epoch};
 use crate::master::duties::RESTART_PATIENCE;
 use crate::time::millis;
@@ -19,7 +17,7 @@ fn what_a_killed_version_committed_after_its_last_report_does_not_count_for_the_
     assert_eq!(world.app(old).outcome(), Some(&AppOutcome::Killed));
     world.run(SECOND);
     assert!(world.is_complete(new));
-    reach(&mut world, new, 7);
+    finds_epoch_of(&mut world, new, 7, old);
     fail(&mut world, new);
     assert_eq!(binary(&world, AppId(new.0 + 1)), Some(&b"binary"[..]));
 }
@@ -33,7 +31,7 @@ fn what_a_version_committed_without_a_report_does_not_count_for_the_next() {
     let third = update(&mut world, second, "third");
     world.run(RESTART_PATIENCE + 3 * SECOND);
     assert!(world.is_complete(third));
-    reach(&mut world, third, 6);
+    finds_epoch_of(&mut world, third, 6, second);
     fail(&mut world, third);
     assert_eq!(binary(&world, AppId(third.0 + 1)), Some(&b"second"[..]));
 }
@@ -49,7 +47,7 @@ fn what_a_first_version_committed_without_any_report_does_not_count_for_the_next
     );
     let new = update(&mut world, old, "second");
     world.run(SECOND);
-    reach(&mut world, new, 7);
+    finds_epoch_of(&mut world, new, 7, old);
     let third = update(&mut world, new, "third");
     world.run(2 * SECOND);
     fail(&mut world, third);
@@ -66,10 +64,10 @@ fn the_first_epoch_of_a_version_does_not_count_for_one_that_failed_before_it() {
     assert!(world.is_complete(back));
     // The leader hears of the next epoch before it stores the one that this app has found.
     let reports = [5, 6].map(|epoch| {
-        let report = world.app_master(back).report();
-        report.number += 1;
-        report.committed = Epoch(epoch);
-        ControlMessage::AppReport(report.clone())
+        let master = world.app_master(back);
+        master.report().number += 1;
+        master.report().committed = Epoch(epoch);
+        master.message()
     });
     let from = Peer::AppMaster(back, world.app(back).term());
     reports.iter().for_each(|report| world.tell_masters(from, report));
@@ -89,9 +87,11 @@ fn what_a_lost_app_master_committed_does_not_count_for_a_version_that_failed_bef
     fail(&mut world, second);
     let back = AppId(second.0 + 1);
     // Its first app master commits epoch 6 without a report, and the next one finds this epoch.
-    world.exit(app_master(back, world.app(back).term().0));
+    let term = world.app(back).term();
+    world.exit(app_master(back, term.0));
     world.run(2 * SECOND);
-    reach(&mut world, back, 6);
+    finds(&mut world, back, 6, term);
+    world.run(2 * SECOND);
     assert_eq!(world.app(second).committed.0, Epoch(0));
     let third = update(&mut world, back, "third");
     world.run(2 * SECOND);
@@ -109,7 +109,8 @@ fn the_epoch_that_a_version_has_found_never_seems_to_be_its_own() {
     let new = update(&mut world, old, "second");
     world.run(SECOND);
     // The old version had committed this epoch after its last report.
-    world.app_master(new).report().committed = Epoch(7);
+    let term = world.app(old).term();
+    finds(&mut world, new, 7, term);
     for _ in 0..50 {
         let id = world.request_id();
         world.tell(1, id, ClientRequest::Apps);
@@ -138,7 +139,7 @@ fn cut_workers_off(world: &mut Cluster) {
 }
 
 #[test]
-fn an_epoch_that_a_version_may_have_found_does_not_show_that_it_works() {
+fn an_epoch_that_a_version_has_found_does_not_show_that_it_works() {
     for (miss_reports, last, returns) in
         GAPS.into_iter().flat_map(|gap| [(gap, 7, true), (gap, 8, false)])
     {
@@ -148,9 +149,9 @@ fn an_epoch_that_a_version_may_have_found_does_not_show_that_it_works() {
         world.run(RESTART_PATIENCE + 3 * SECOND);
         assert!(world.is_complete(new));
         // The old version had committed this epoch after its last report.
-        world.app_master(new).report().committed = Epoch(7);
+        let term = world.app(old).term();
+        finds(&mut world, new, 7, term);
         miss_reports(&mut world);
-        assert_eq!([old, new].map(|app| world.app(app).committed.0), [Epoch(5), Epoch(0)]);
         reach(&mut world, new, last);
         fail(&mut world, new);
         let back = binary(&world, AppId(new.0 + 1));
@@ -159,12 +160,13 @@ fn an_epoch_that_a_version_may_have_found_does_not_show_that_it_works() {
 }
 
 #[test]
-fn an_epoch_that_may_be_that_of_a_savepoint_does_not_show_that_a_version_works() {
+fn the_epoch_of_a_savepoint_does_not_show_that_a_version_works() {
     let mut world = Cluster::with_workers(1, 2, 4);
     let from = Some("app-9/savepoints/a".into());
     let old = world.submit(AppSpec { from, ..spec("words", 2) });
     world.run(SECOND);
     let new = replace_killed(&mut world, old, "second");
+    finds(&mut world, new, 814, AppTerm(0));
     for (reported, expected) in [(814, [0, 0]), (815, [0, 815])] {
         reach(&mut world, new, reported);
         assert_eq!([old, new].map(|app| world.app(app).committed.0), expected.map(Epoch));
@@ -188,7 +190,7 @@ fn after_a_version_that_has_stopped_the_next_epoch_is_that_of_the_new_one() {
 }
 
 #[test]
-fn an_epoch_that_a_version_may_have_found_does_not_count_for_one_that_failed() {
+fn an_epoch_that_a_version_has_found_does_not_count_for_one_that_failed() {
     for miss_reports in GAPS {
         let (mut world, old) = with_app_on(Cluster::with_workers(3, 2, 4));
         let second = update(&mut world, old, "second");
@@ -235,8 +237,14 @@ fn the_first_report_that_arrives_can_name_a_later_epoch_than_the_one_that_was_fo
 /// The app master reports from now on that it continues from this epoch, which a term committed.
 fn finds(world: &mut Cluster, app: AppId, epoch: u64, term: AppTerm) {
     let master = world.app_master(app);
-    master.found = Some(FoundEpoch { epoch: Epoch(epoch), term });
+    master.found = FoundEpoch { epoch: Epoch(epoch), term };
     master.report().committed = Epoch(epoch);
+}
+
+/// The app master finds an epoch that the version `of` has committed without a report.
+fn finds_epoch_of(world: &mut Cluster, app: AppId, epoch: u64, of: AppId) {
+    finds(world, app, epoch, world.app(of).term());
+    world.run(2 * SECOND);
 }
 
 /// Kills an app, and starts another version from its state.

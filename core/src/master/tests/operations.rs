@@ -142,8 +142,8 @@ fn what_an_app_master_says_is_shown_unless_a_process_has_failed() {
     let tell = |world: &mut Cluster| {
         let report = world.app_master(app).report();
         report.number += 1;
-        let (report, trouble) = (report.clone(), trouble.to_string());
-        let message = ControlMessage::TroubledReport { report, trouble };
+        (report.records, report.trouble) = (report.committed.0, trouble.to_string());
+        let message = ControlMessage::AppReport(report.clone());
         world.tell_masters(Peer::AppMaster(app, AppTerm(1)), &message);
         world.run(millis(50));
     };

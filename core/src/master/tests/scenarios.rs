@@ -372,6 +372,7 @@ fn a_checkpoint_store_that_has_lost_epochs_is_reported_once() {
     for (term, committed, told) in [(1, [9, 9], 0), (2, [7, 8], 1)] {
         world.exit(app_master(app, term));
         world.run(SECOND);
+        world.app_master(app).found.epoch = Epoch(committed[0]);
         for committed in committed {
             world.app_master(app).report().committed = Epoch(committed);
             world.run(millis(300));

@@ -41,10 +41,10 @@ pub(super) struct Child {
     /// The report that an app master sends. Executors do not use it.
     report: AppReport,
     report_at: Time,
-    /// The records that an app master reports. Those of earlier versions report none.
+    /// The records that an app master reports; none for one in each epoch.
     pub(super) records: Option<u64>,
-    /// What an app master has found in the commit log. Those of earlier versions do not report it.
-    pub(super) found: Option<FoundEpoch>,
+    /// What an app master finds in the commit log. It reports this when it has reached that epoch.
+    pub(super) found: FoundEpoch,
     /// What an app master says that keeps its app from going on; empty if nothing does.
     pub(super) trouble: String,
     pub(super) demand: Option<Demand>,
@@ -123,6 +123,8 @@ pub(super) struct World<F: Faults> {
     pub(super) commits: bool,
     /// The last app master that has used each state folder, and the last epoch there.
     epochs: BTreeMap<String, (AppTerm, Epoch)>,
+    /// The last epoch in each state folder that an app master has reported.
+    reported: BTreeMap<String, FoundEpoch>,
 }
 
 /// Processes with this binary exit when they should start to listen.
@@ -159,6 +161,7 @@ impl<F: Faults + Debug> World<F> {
             allowances: BTreeMap::new(),
             commits: false,
             epochs: BTreeMap::new(),
+            reported: BTreeMap::new(),
         };
         for node in 1..=masters {
             world.start_master(node);
@@ -281,20 +284,13 @@ impl<F: Faults + Debug> World<F> {
                 child.commit(&mut self.epochs);
             }
             let from = Peer::AppMaster(process.app, term);
-            let (report, trouble) = (child.report.clone(), child.trouble.clone());
-            let records = child.records.unwrap_or_default();
-            let message = match (child.found, child.records) {
-                (found, _) if let Some(demand) = child.demand.clone().map(Box::new) => {
-                    let found = found.unwrap_or_default();
-                    ControlMessage::DemandReport { report, records, trouble, found, demand }
-                }
-                (Some(found), _) => {
-                    ControlMessage::OriginReport { report, records, trouble, found }
-                }
-                (None, Some(_)) => ControlMessage::ProgressReport { report, records, trouble },
-                (None, None) if trouble.is_empty() => ControlMessage::AppReport(report),
-                (None, None) => ControlMessage::TroubledReport { report, trouble },
-            };
+            let (committed, state) = (child.report.committed, child.order.spec.state.clone());
+            let last = self.reported.entry(state).or_default();
+            if committed > last.epoch {
+                let term = if committed == child.found.epoch { child.found.term } else { term };
+                *last = FoundEpoch { epoch: committed, term };
+            }
+            let message = child.message();
             self.tell_masters(from, &message);
         }
     }
@@ -465,14 +461,8 @@ impl<F: Faults + Debug> World<F> {
             Role::AppMaster(term) => term,
             Role::Executor(_) => AppTerm(0),
         };
-        let report = AppReport {
-            app: process.app,
-            term,
-            number: 0,
-            lost: Vec::new(),
-            committed: Epoch(0),
-            outcome: None,
-        };
+        let report = AppReport { app: process.app, term, ..AppReport::default() };
+        let found = self.reported.get(&order.spec.state).copied().unwrap_or_default();
         let (launched, report_at) = (self.now, self.now);
         let child = Child {
             order,
@@ -481,7 +471,7 @@ impl<F: Faults + Debug> World<F> {
             report,
             report_at,
             records: None,
-            found: None,
+            found,
             trouble: String::new(),
             demand: None,
             silent: false,
@@ -629,6 +619,18 @@ impl<F: Faults + Debug> World<F> {
 impl Child {
     pub(super) fn report(&mut self) -> &mut AppReport {
         &mut self.report
+    }
+
+    /// Its report as it is sent.
+    pub(super) fn message(&self) -> ControlMessage {
+        let committed = self.report.committed;
+        ControlMessage::AppReport(AppReport {
+            records: self.records.unwrap_or(committed.0),
+            found: if committed >= self.found.epoch { self.found } else { FoundEpoch::default() },
+            trouble: self.trouble.clone(),
+            demand: self.demand.clone().map(Box::new),
+            ..self.report.clone()
+        })
     }
 
     pub(super) fn order(&self) -> &LaunchOrder {

@@ -36,7 +36,7 @@ const KEY_BYTES_MAX: usize = 3 << 10;
 const KEY_ENTRIES_MAX: usize = 32;
 /// The end of a list is written with each flush until it has this length, and then once more.
 const PAGE_BYTES: usize = 2 << 10;
-/// A shorter key is repeated: that costs little, and earlier builds can read it.
+/// A shorter key is repeated: that costs little.
 const SHARED_KEY_BYTES_MIN: usize = 24;
 
 #[derive(Clone, Copy, Debug)]

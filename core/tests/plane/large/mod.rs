@@ -509,7 +509,7 @@ fn the_bytes_of_lsm_change_only_with_their_version() {
 
 #[test]
 fn lsm_of_another_version_are_refused() {
-    for version in [LSM_VERSION as u8 - 1, LSM_FORMATS[3].0 as u8 + 1] {
+    for version in [LSM_VERSION as u8 - 1, LSM_FORMATS[3] as u8 + 1] {
         let mut stored = stored(&counts());
         for object in &mut stored.snapshots[0].chain {
             let bytes = stored.store.get_mut(&object.name).expect("it is stored");

@@ -34,12 +34,12 @@ fn a_long_key_is_stored_once_for_its_states_and_timers() {
     give_all(&mut rig, |_| 0);
     commit(&mut rig, 1);
     assert!(sst_bytes(&rig) < KEYS as usize * KEY_BYTES * 3 / 2, "{}", sst_bytes(&rig));
-    assert_eq!(format(&rig, 1), LSM_FORMATS[2].0);
+    assert_eq!(format(&rig, 1), LSM_FORMATS[2]);
 
     // This task writes no entry, and its manifest still names those files.
     let mut rig = plane.start("s", 1, restore(1, &[&rig]));
     commit(&mut rig, 2);
-    assert_eq!(format(&rig, 2), LSM_FORMATS[2].0);
+    assert_eq!(format(&rig, 2), LSM_FORMATS[2]);
     give_all(&mut rig, |_| 1);
     assert_eq!(rig.records::<u64>(0), [(1, 2); KEYS as usize]);
 }

@@ -238,7 +238,7 @@ impl Api {
         }
     }
 
-    /// What the leader knows about broken hosts. A leader of an earlier version refuses to say it.
+    /// What the leader knows about broken hosts.
     async fn health(&self) -> Result<HealthStatus, Problem> {
         match self.ask(ClientRequest::Health).await? {
             Reply::Health(status) => Ok(status),
@@ -246,7 +246,7 @@ impl Api {
         }
     }
 
-    /// What the apps want. A leader of an earlier version refuses to say it.
+    /// What the apps want.
     async fn autoscaling(&self) -> Result<AutoscalingStatus, Problem> {
         match self.ask(ClientRequest::Autoscaling).await? {
             Reply::Autoscaling(status) => Ok(status),

@@ -9,8 +9,7 @@ use super::lines::Lines;
 use super::output::Output;
 use super::submit::{self, Submit, with_path};
 use super::{CliError, CliResult, versions};
-use crate::cluster::client::{Client, ClientError};
-use crate::cluster::types::errors::Code;
+use crate::cluster::client::Client;
 use crate::cluster::types::{
     AppState, AppSummary, Applied, ApplyAction, ApplyRequest, HaltCause, Submitted,
 };
@@ -116,10 +115,6 @@ async fn post(client: &Client, request: &ApplyRequest) -> CliResult<Applied> {
             }
             Ok(applied) => return Ok(applied),
             Err(error) if may_pass(&error) => error.into(),
-            Err(ClientError::Problem(problem)) if problem.code == Code::NotFound => {
-                let hint = "if the node runs an earlier version of Gear, upgrade it first";
-                return Err(versions::with_hint(ClientError::Problem(problem).into(), hint));
-            }
             Err(error) => return Err(error.into()),
         };
         if Instant::now() >= until {

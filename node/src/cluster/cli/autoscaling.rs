@@ -5,11 +5,10 @@ use std::str::FromStr;
 use gear_core::control::ExecutorRange;
 use serde_json::json;
 
+use super::CliResult;
 use super::apps::{dated, path};
 use super::output::Output;
-use super::{CliError, CliResult};
-use crate::cluster::client::{Client, ClientError};
-use crate::cluster::types::errors::Code;
+use crate::cluster::client::Client;
 use crate::cluster::types::{AppState, AppSummary, Autoscaling};
 
 const DECISIONS_SHOWN: usize = 5;
@@ -39,18 +38,6 @@ impl Executors {
     pub(super) const fn range(self) -> Option<ExecutorRange> {
         if let Self::Range(range) = self { Some(range) } else { None }
     }
-}
-
-/// Fails if the node or its leader is too old: it would run the job without ever scaling it.
-pub(super) async fn status(client: &Client) -> CliResult<Autoscaling> {
-    client.get("/api/v1/autoscaling").await.map_err(|error| match error {
-        ClientError::Problem(problem) if problem.code == Code::NotFound => CliError::Failed(
-            "the node runs an earlier version of Gear, which knows no range of executors: upgrade \
-             all nodes first"
-                .into(),
-        ),
-        other => other.into(),
-    })
 }
 
 pub(super) async fn hold(

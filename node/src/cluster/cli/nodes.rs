@@ -56,7 +56,7 @@ pub(super) async fn table_of(client: &Client, nodes: &[NodeEntry], stale: &Lines
     if !stale.is_empty() {
         return rows(nodes, &[], true);
     }
-    // A node of an earlier version does not say it.
+    // The table is still of use if the leader is lost meanwhile.
     let shunned: Vec<ShunnedNode> = client.get("/api/v1/shunned").await.unwrap_or_default();
     rows(nodes, &shunned, false)
 }

@@ -8,7 +8,7 @@ use clap::Args;
 use gear_core::compat::AUTOSCALE;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::autoscaling::{self, Executors};
+use super::autoscaling::Executors;
 use super::lines::Lines;
 use super::output::Output;
 use super::versions::QUIET_MAX;
@@ -171,9 +171,6 @@ impl Submit {
         let digest = digest(&self.path)?;
         let request = self.request(digest)?;
         warn_of_paths(&self.arguments);
-        if self.executors.and_then(Executors::range).is_some() {
-            autoscaling::status(client).await?;
-        }
         upload(client, &self.path, digest, is_quiet).await?;
         Ok((digest, request))
     }

@@ -170,7 +170,6 @@ pub(super) async fn scale(client: &Client, what: &Scale, out: Output<'_>) -> Cli
         if !parallelism.is_empty() {
             return Err(CliError::Usage("with a range of executors, leave out NAME=N".into()));
         }
-        autoscaling::status(client).await?;
         let request = AutoscaleRequest { min: range.min, max: range.max };
         return change(client, &what.app, "autoscale", &request, what.dry_run, what.no_wait, out)
             .await;

@@ -7,8 +7,7 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-/// The first bytes of a part. No message begins like this, so a node of an earlier version, which
-/// does not know parts, drops it.
+/// The first bytes of a part. No message begins like this.
 const MAGIC: [u8; 4] = *b"GRp1";
 /// Size of the magic bytes, the message's number, the part's number and the number of parts.
 const HEAD_BYTES: usize = MAGIC.len() + 2 * 8 + 2;

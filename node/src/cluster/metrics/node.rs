@@ -72,7 +72,7 @@ fn collect_app(all: &mut Families, of: &AppSummary) {
     all.gauge("gear_app_state", help, &[app, name, ("state", &of.state.to_string())], 1.0);
     let help = "Always 1; the label `condition` is the state of an app, or else `starting`, \
                 `recovering` or `stalled` if it makes no progress";
-    all.gauge("gear_app_condition", help, &[app, name, ("condition", &of.shown_state())], 1.0);
+    all.gauge("gear_app_condition", help, &[app, name, ("condition", &of.condition)], 1.0);
     let help = "App masters and executors of the app that had to be replaced";
     all.counter("gear_app_restarts_total", help, &[app, name], of.restarts as f64);
 }

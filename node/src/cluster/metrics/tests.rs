@@ -96,7 +96,7 @@ fn scrape() -> Scrape {
     let certificates = Some(CertificateExpiry { node: at(100), authority: at(200) });
     let processes = vec![executor, master];
     let (name, state) = ("words".to_owned(), AppState::Failed);
-    let failed = AppSummary { app: 7, name, state, ..AppSummary::default() };
+    let failed = AppSummary { app: 7, name, state, ..AppSummary::default() }.with_halt(None);
     let restarting =
         AppSummary { app: 8, state: AppState::Running, restarts: 20, ..failed.clone() };
     let halt = Halt { cause: HaltCause::Failure, seconds: 20 };

@@ -1,6 +1,7 @@
 //! Runs a job's binary at its submission, to let it describe its job.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::io;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
@@ -100,16 +101,27 @@ impl Description {
             return Err(DescribeError::Refused { said: err.trim().into() });
         };
         let wrong = |error: serde_json::Error| DescribeError::NoJob { reason: error.to_string() };
-        let description: Self = serde_json::from_str(line).map_err(wrong)?;
-        if description.wire.common(VERSIONS).is_none() {
-            let reason = format!(
-                "it supports the protocol versions {}, and this node {VERSIONS}",
-                description.wire
-            );
-            return Err(DescribeError::NoJob { reason });
-        }
-        Ok(description)
+        serde_json::from_str(line).map_err(wrong)
     }
+
+    /// Refuses a job whose processes cannot work with this node.
+    pub(crate) fn check_protocol(&self) -> Result<(), String> {
+        let Self { engine, wire, .. } = self;
+        if wire.common(VERSIONS).is_some() {
+            return Ok(());
+        }
+        Err(other_protocol(format!("the program was built with Gear {engine}, of protocol {wire}")))
+    }
+}
+
+/// What to do about a job's program that has another protocol than this node.
+pub(super) fn other_protocol(what: impl Display) -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    format!(
+        "{what}, and cannot run on this node of Gear {version}, which has protocol {VERSIONS}. \
+         Build the job with Gear {version}. An app keeps its state, and continues with `gear-node \
+         update APP PROGRAM` or `gear-node apply`"
+    )
 }
 
 /// Runs a binary, to find out whether the output of another job is in the way of its own. Returns
@@ -146,15 +158,14 @@ pub(crate) async fn misfits(
 }
 
 /// Runs a binary, to find out what the streams of its job carry. None if the binary gives no
-/// answer, as those of earlier versions.
+/// answer.
 pub(crate) async fn streams(binary: &Path, arguments: &[String]) -> Option<StreamTypes> {
     let mut command = Command::new(binary);
     command.args(arguments).env_clear().envs(chosen()).env(DESCRIBE, WITH_STREAMS);
     ask_json(command, String::new(), STREAMS, DESCRIBE_TIMEOUT).await
 }
 
-/// What a program answers in one line of JSON behind this prefix. None if it has no such line:
-/// binaries of earlier versions do not know every request.
+/// What a program answers in one line of JSON behind this prefix. None if it has no such line.
 pub(crate) async fn ask_json<T: DeserializeOwned>(
     command: Command,
     input: String,
@@ -207,8 +218,7 @@ async fn text(from: Option<impl AsyncRead + Unpin>) -> String {
 }
 
 impl Outline {
-    /// Runs a binary to let it print the outline of its job. None if it was built with an earlier
-    /// version of Gear, or does not contain a job.
+    /// Runs a binary to let it print the outline of its job. None if it gives no answer.
     pub(crate) async fn of(binary: &Path) -> Option<Self> {
         let mut command = Command::new(binary);
         command.env_clear().env(DESCRIBE, outline::OUTLINE);

@@ -16,6 +16,7 @@ use gear_core::compat::{Reason, ReasonKind};
 use gear_core::control::{Address, LaunchOrder, ProcessId, Role};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{Incarnation, NodeId};
+use gear_core::link::handshake::VERSIONS;
 use gear_core::request::shortened;
 use gear_net::ChildEvents;
 use rustix::io::Errno;
@@ -28,7 +29,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::ask::how_to_run;
+use super::ask::{how_to_run, other_protocol};
 use super::cgroups::{CgroupError, Cgroups, ProcessCgroup};
 use super::environment;
 use super::table::{ChildInfo, ChildState, ChildTable, PendingCommand};
@@ -38,7 +39,7 @@ use crate::cluster::os::advice;
 use crate::cluster::security::own::KnownExpiry;
 use crate::cluster::supervisor::FoundStore;
 use crate::job::process::ports::{JOB_PORTS, JobPorts};
-use crate::job::process::protocol::{FromChild, Launch, ToChild, read, write};
+use crate::job::process::protocol::{FromChild, Launch, NO_WORKER, ToChild, read, write};
 use crate::runtime::advice::for_cluster;
 use crate::runtime::drivers::CHILD;
 use crate::runtime::drivers::store::CACHE_FOLDER;
@@ -250,6 +251,9 @@ impl ChildProcess {
         let killed = started.group.as_ref().and_then(ProcessCgroup::killed_for_memory);
         let said = started.finish(|message| self.on_message(message, &mut channel)).await;
         killed.or(channel.reason).unwrap_or_else(|| {
+            if !channel.listens && status.as_ref().is_ok_and(|it| it.code() == Some(NO_WORKER)) {
+                return other_protocol("its program was built with another version of Gear");
+            }
             let how = match status {
                 Ok(status) => describe(status),
                 Err(error) => format!("its exit status is unknown: {error}"),
@@ -265,14 +269,6 @@ impl ChildProcess {
         match message {
             FromChild::Running { address } => {
                 channel.listens = true;
-                if let Some(range) = self.config.ports.range_without(&address) {
-                    tracing::warn!(
-                        target: "gear",
-                        "the {} listens at {address}, outside of --job-ports {range}: build its \
-                         job with this version of Gear, or let all ports through the firewall",
-                        self.process
-                    );
-                }
                 self.note(|info| info.state = ChildState::Running { address: address.clone() });
                 self.events.running(self.process, address);
             }
@@ -515,6 +511,8 @@ async fn receive_messages(mut from: OwnedReadHalf, received: mpsc::Sender<FromCh
                 }
             }
             Ok(None) => return,
+            // The child has ended without reading all messages. Its exit status says why.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return,
             Err(error) => {
                 let reason = format!("its messages do not fit this version of Gear: {error}");
                 let _ = received.send(FromChild::Ended { reason }).await;
@@ -525,8 +523,9 @@ async fn receive_messages(mut from: OwnedReadHalf, received: mpsc::Sender<FromCh
 }
 
 async fn send_messages(mut to: OwnedWriteHalf, mut messages: mpsc::Receiver<ToChild>) {
+    // The end of a child is noticed elsewhere.
+    let _ = write(&mut to, &VERSIONS).await;
     while let Some(message) = messages.recv().await {
-        // The end of a child is noticed elsewhere.
         if write(&mut to, &message).await.is_err() {
             return;
         }

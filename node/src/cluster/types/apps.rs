@@ -244,13 +244,7 @@ pub struct SavepointInfo {
     pub bytes: u64,
     /// True if it is complete. What an interrupted copy has left is listed too; another savepoint
     /// can get its name.
-    #[serde(default = "yes")]
     pub complete: bool,
-}
-
-/// Nodes of earlier versions do not say whether a savepoint is complete.
-const fn yes() -> bool {
-    true
 }
 
 /// The last lines of an app's logs.

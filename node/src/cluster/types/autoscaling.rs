@@ -34,7 +34,6 @@ pub(crate) struct AutoscaledApp {
     /// The executors that it wants now.
     pub(crate) wanted: u32,
     /// True while an operator holds it at its size.
-    #[serde(default)]
     pub(crate) held: bool,
     /// The last decisions that the present leader has heard, the oldest first.
     pub(crate) decisions: Vec<ScalingDecision>,

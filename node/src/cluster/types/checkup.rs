@@ -69,7 +69,7 @@ pub struct PeerCheckup {
     pub node_port: Reach,
     /// The way to its REST API.
     pub rest: Reach,
-    /// The way to a port like those of its jobs; null if it runs an earlier version of Gear.
+    /// The way to a port like those of its jobs; null if it names no such port.
     pub job_port: Option<Reach>,
     /// Whether an answer that fills whole packets arrives from it; null if that was not tried.
     pub large_packets: Option<Reach>,

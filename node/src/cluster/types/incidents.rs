@@ -34,7 +34,6 @@ pub struct Incident {
     /// What happened, or why.
     pub text: String,
     /// True if a process has ended as planned: with its app, or because its work has moved.
-    #[serde(default)]
     pub planned: bool,
 }
 

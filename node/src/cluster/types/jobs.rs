@@ -29,7 +29,7 @@ pub struct JobDescription {
     pub name: String,
     /// The version of Gear that it was built with.
     pub engine: String,
-    /// Its options, its own first; null if it was built with an earlier version of Gear.
+    /// Its options, its own first; null if the binary has not listed them.
     pub options: Option<Vec<JobOption>>,
     /// The arguments, with the options that the node has added; empty if the job rejects them.
     pub arguments: Vec<String>,
@@ -45,5 +45,5 @@ pub struct JobDescription {
 /// The graph of the job that a binary has described.
 pub(crate) fn dag_of(description: &Description) -> Dag {
     let Description { graph, text, dot, output, .. } = description;
-    Dag::new(graph.as_ref(), text.clone(), dot.clone(), output.clone())
+    Dag::new(graph, text.clone(), dot.clone(), output.clone())
 }

@@ -67,7 +67,6 @@ pub struct OpenEpoch {
     /// written.
     pub waiting: Vec<String>,
     /// How many tasks these are, including those that are not named.
-    #[serde(default)]
     pub waiting_tasks: usize,
 }
 
@@ -109,14 +108,13 @@ pub struct ClockHolder {
     /// Its watermark, in microseconds since 1970; null before its first event.
     pub event_time_us: Option<i64>,
     /// The source that reads the partition with the lowest watermark. This and the next two are
-    /// null if the job has no watermarks, or was built with an earlier version of Gear.
+    /// null if the job has no watermarks.
     pub source: Option<String>,
     /// This partition; null if the source follows the machine's clock.
     pub partition: Option<String>,
     /// How many seconds ago the last record of this partition came.
     pub since_seconds: Option<u64>,
     /// How many partitions of all sources are idle: they do not hold the watermark back.
-    #[serde(default)]
     pub idle_partitions: u64,
 }
 
@@ -134,7 +132,6 @@ pub struct ProcessorInfo {
     pub kind: String,
     /// The operators that it consists of, in the order in which records pass them. Only the graph
     /// of an app has them.
-    #[serde(default)]
     pub operators: Vec<String>,
 }
 

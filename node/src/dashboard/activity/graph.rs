@@ -14,18 +14,15 @@ use super::ProcessorInfo;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
 pub struct Dag {
-    /// The processors, in the order of the graph. Those of a job that was built with an earlier
-    /// version of Gear are missing if its app master cannot be asked.
+    /// The processors, in the order of the graph.
     pub processors: Vec<ProcessorInfo>,
-    /// The streams between them; empty for a job that was built with an earlier version of Gear.
-    #[serde(default)]
+    /// The streams between them.
     pub edges: Vec<EdgeInfo>,
     /// The graph as text.
     pub text: String,
     /// The graph for Graphviz.
     pub dot: String,
     /// Where the output is, by sink, as the job names it.
-    #[serde(default)]
     pub output: BTreeMap<String, String>,
 }
 
@@ -55,23 +52,17 @@ impl Dag {
     pub(crate) fn of_job(job: &Job) -> Self {
         let place = |sink: &SinkInfo| Some((sink.name.clone(), sink.connector.place()?));
         let (graph, output) = (&job.graph, job.sinks.iter().filter_map(place).collect_map());
-        Self::new(Some(graph), explain_text(graph), explain_dot(graph), output)
+        Self::new(graph, explain_text(graph), explain_dot(graph), output)
     }
 
-    /// The same of its parts. Binaries of earlier versions have only the texts.
+    /// The same of its parts.
     pub(crate) fn new(
-        graph: Option<&Graph>,
+        graph: &Graph,
         text: String,
         dot: String,
         output: BTreeMap<String, String>,
     ) -> Self {
-        Self {
-            processors: graph.map(processors).unwrap_or_default(),
-            edges: graph.map(edges).unwrap_or_default(),
-            text,
-            dot,
-            output,
-        }
+        Self { processors: processors(graph), edges: edges(graph), text, dot, output }
     }
 }
 

@@ -40,7 +40,6 @@ pub struct QuarantineSummary {
     pub objects: Vec<QuarantinedObject>,
     /// The records by operator and kind of error, the largest group first. Only operators and
     /// admins see them, because errors can quote the users' data.
-    #[serde(default)]
     pub groups: Vec<QuarantineGroup>,
 }
 
@@ -171,7 +170,6 @@ async fn lines(
 pub struct QuarantineGroup {
     /// Identifies the group in requests. Empty if there are more kinds of errors than are told
     /// apart: then the group contains all further ones of the operator.
-    #[serde(default)]
     pub id: String,
     /// The operator.
     pub operator: String,

@@ -62,8 +62,7 @@ pub struct AppSummary {
     /// Its state.
     pub state: AppState,
     /// Its state for people: that of `state`, or else `starting`, `recovering` or `stalled` if it
-    /// makes no progress. Empty if a node of an earlier version has answered.
-    #[serde(default)]
+    /// makes no progress.
     pub condition: String,
     /// Why it makes no progress, and for how long; null if it does, or if this is not known.
     pub halt: Option<Halt>,
@@ -132,11 +131,6 @@ impl AppSummary {
     pub(crate) fn unreported(self) -> Self {
         let is_new = self.state == AppState::Running && self.committed == 0;
         self.with_halt(is_new.then_some(Halt { cause: HaltCause::Start, seconds: 0 }))
-    }
-
-    /// Its state for people, also in the answer of an earlier version's node.
-    pub(crate) fn shown_state(&self) -> String {
-        if self.condition.is_empty() { self.state.to_string() } else { self.condition.clone() }
     }
 
     /// Its reason, after what keeps it from making progress if that lasts too long.

@@ -101,19 +101,15 @@ macro_rules! task_metrics {
             pub index: u32,
             /// The executor that runs it.
             pub executor: u32,
-            /// `running`, `deploying` while tasks load their state, or `down` after a failure;
-            /// empty if a node of an earlier version has answered.
-            #[serde(default)]
+            /// `running`, `deploying` while tasks load their state, or `down` after a failure.
             pub state: String,
             /// Its attempt: the term of an app master, and a number. Counters begin again with each
             /// attempt.
-            #[serde(default)]
             pub attempt: String,
             /// The time within which 99 of 100 barriers of this attempt came from a source, rounded
             /// up; null for a source.
             pub latency_p99_seconds: Option<f64>,
             /// What its connector reports, and what a source says about its partitions.
-            #[serde(default)]
             pub connector: Vec<ConnectorInfo>,
             $(#[doc = $help] pub $field: $type,)*
         }

@@ -109,8 +109,7 @@ pub struct ProcessorView {
     pub blocked_most: Option<f64>,
     /// The index of that task; null if no task is blocked.
     pub blocked_task: Option<u32>,
-    /// The share of the time, from 0 to 1, in which its tasks work; the mean of all tasks. This and
-    /// the next one are also null for a job that was built with an earlier version of Gear.
+    /// The share of the time, from 0 to 1, in which its tasks work; the mean of all tasks.
     pub busy: Option<f64>,
     /// The share of an executor's time that its tasks there take together, on the executor where
     /// this is highest. Near 1, the processor cannot go faster.
@@ -325,17 +324,12 @@ pub struct AppHistory {
     /// processor.
     pub latency_p99_seconds: Vec<Option<f32>>,
     /// The share of an executor's time, from 0 to 1, that the processor takes where this is
-    /// highest; for an app, that of its busiest processor. Empty if a node of an earlier version
-    /// has answered.
-    #[serde(default)]
+    /// highest; for an app, that of its busiest processor.
     pub busy_most: Vec<Option<f32>>,
-    /// The executors that run tasks of the app; null for a processor. Empty if a node of an earlier
-    /// version has answered.
-    #[serde(default)]
+    /// The executors that run tasks of the app; null for a processor.
     pub executors: Vec<Option<f32>>,
     /// When processors of the app got other numbers of tasks while it ran, the oldest change first.
     /// The length of this list is its own.
-    #[serde(default)]
     pub rescaled: Vec<Rescaled>,
 }
 

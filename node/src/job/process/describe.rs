@@ -21,11 +21,10 @@ use crate::runtime::print;
 
 /// This environment variable tells a binary to describe its job.
 pub(crate) const DESCRIBE: &str = "GEAR_DESCRIBE";
-/// The value of [`DESCRIBE`] that also asks whether the job can write its output. Earlier versions
-/// only describe the job then.
+/// The value of [`DESCRIBE`] that also asks whether the job can write its output.
 pub(crate) const WITH_OUTPUT: &str = "output";
 /// The value of [`DESCRIBE`] that asks which state of another version the job cannot read. Standard
-/// input has what that version says of its state. Earlier versions only describe the job then.
+/// input has what that version says of its state.
 pub(crate) const WITH_STATE: &str = "state";
 /// The prefix of the line with the answer.
 pub(crate) const MISFITS: &str = "gear-misfits: ";
@@ -53,26 +52,17 @@ pub struct Description {
     pub text: String,
     /// The graph, for Graphviz.
     pub dot: String,
-    /// The graph itself. Binaries of earlier versions do not say it.
-    #[serde(default)]
-    pub graph: Option<Graph>,
+    /// The graph itself.
+    pub graph: Graph,
     /// What each operator with typed state saves while it holds nothing: it names the types.
-    /// Binaries of earlier versions do not say it.
-    #[serde(default)]
     pub states: BTreeMap<String, Vec<u8>>,
     /// Why the job cannot run on a cluster; empty if it can.
     pub problems: Vec<String>,
-    /// The sources that cannot return to a position, such as sockets. Binaries of earlier versions
-    /// do not say it.
-    #[serde(default)]
+    /// The sources that cannot return to a position, such as sockets.
     pub fleeting: Vec<String>,
-    /// Where the output is, by sink, as far as people can find it. Binaries of earlier versions do
-    /// not say it.
-    #[serde(default)]
+    /// Where the output is, by sink, as far as people can find it.
     pub output: BTreeMap<String, String>,
     /// The kind of connector of each source and sink, such as `kafka`, if it names one.
-    /// Binaries of earlier versions do not say it.
-    #[serde(default)]
     pub connectors: BTreeMap<String, String>,
 }
 
@@ -123,7 +113,7 @@ pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
         parallelism: called.parallelism(),
         text: explain_text(&built.graph),
         dot: explain_dot(&built.graph),
-        graph: Some(built.graph.clone()),
+        graph: built.graph.clone(),
         states: without_panic(|| program.empty_states()),
         problems,
         fleeting: built
@@ -200,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn connectors_keep_the_kinds_that_earlier_versions_have_reported() {
+    fn connectors_name_their_kinds() {
         let sources: [(&dyn SourceAdmin, _); 6] = [
             (&files::source(["in"]), Some("files")),
             (&json::source::<u64>(["in"]), Some("files")),

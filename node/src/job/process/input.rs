@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::describe::print_answer;
 
-/// The value of [`DESCRIBE`](super::DESCRIBE) that asks for these files. Earlier versions describe
-/// the job then.
+/// The value of [`DESCRIBE`](super::DESCRIBE) that asks for these files.
 pub(crate) const WITH_INPUT: &str = "input";
 /// The prefix of the line with the answer.
 pub(crate) const INPUT: &str = "gear-input: ";

@@ -11,8 +11,7 @@ use super::describe::{is_asked, print_answer};
 use crate::job::options::RuntimeOptions;
 use crate::job::replace_rows;
 
-/// The value of [`DESCRIBE`](super::DESCRIBE) that asks for the outline. Earlier versions describe
-/// the job instead.
+/// The value of [`DESCRIBE`](super::DESCRIBE) that asks for the outline.
 pub(crate) const OUTLINE: &str = "outline";
 /// The prefix of an outline, which distinguishes it from other lines that the job prints.
 pub(crate) const MARK: &str = "gear-outline: ";

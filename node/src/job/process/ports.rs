@@ -9,8 +9,7 @@ use gear_core::compat::{Reason, ReasonKind};
 use gear_core::control::Address;
 use gear_net::Transport;
 
-/// With this environment variable, a node tells its processes their range of ports. It is not part
-/// of the launch message, because binaries of earlier versions refuse a longer one.
+/// With this environment variable, a node tells its processes their range of ports.
 pub(crate) const JOB_PORTS: &str = "GEAR_JOB_PORTS";
 
 /// A range of TCP ports, including both ends.
@@ -25,12 +24,6 @@ impl PortRange {
     /// The number of its ports.
     pub(crate) fn count(self) -> u32 {
         u32::from(self.last - self.first) + 1
-    }
-
-    /// True if it has this port.
-    #[cfg(any(test, feature = "server"))]
-    pub(crate) fn contains(self, port: u16) -> bool {
-        (self.first..=self.last).contains(&port)
     }
 
     /// All its ports, beginning with a random one. So a new process seldom gets the port of one
@@ -76,13 +69,6 @@ impl JobPorts {
         Ok(Self { host, range: range.map_err(|reason| format!("{JOB_PORTS}: {reason}"))? })
     }
 
-    /// The range, if this address is outside of it. Binaries of earlier versions ignore a range.
-    #[cfg(feature = "server")]
-    pub(crate) fn range_without(&self, address: &Address) -> Option<PortRange> {
-        let port = address.0.rsplit_once(':')?.1.parse().ok()?;
-        self.range.filter(|range| !range.contains(port))
-    }
-
     /// Listens at a free port.
     pub(crate) async fn listen<T: Transport>(&self, transport: &T) -> io::Result<T::Listener> {
         let at = |port: u16| Address(format!("{}:{port}", self.host));
@@ -119,7 +105,6 @@ mod tests {
     fn a_range_has_both_its_ends_and_offers_each_port_once() {
         let range: PortRange = "65533-65535".parse().expect("it is a range");
         assert_eq!((range.to_string(), range.count()), ("65533-65535".to_owned(), 3));
-        assert!(range.contains(65_533) && !range.contains(65_532));
         for _ in 0..20 {
             let mut ports: Vec<u16> = range.shuffled().collect();
             ports.sort_unstable();

@@ -2,8 +2,11 @@
 //! input.
 //!
 //! Each message is its length in four bytes, little endian, followed by its content in the postcard
-//! format. Both sides have the same version of Gear, or versions that the submission has found to
-//! be compatible.
+//! format. The worker first sends its [`VERSIONS`]. A child that has another protocol exits with
+//! [`NO_WORKER`] and says nothing. Programs of all versions of Gear do that, so these two things
+//! must never change.
+//!
+//! [`VERSIONS`]: gear_core::link::handshake::VERSIONS
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,10 +21,13 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use crate::runtime::drivers::transport::TransportConfig;
 
+/// The exit code of a child that cannot read what its worker sends, or whose worker is gone.
+pub(crate) const NO_WORKER: i32 = 3;
+
 /// Messages from a worker to its child.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ToChild {
-    /// The first message, which comes once: what the process is to run.
+    /// The first message after the versions, which comes once: what the process is to run.
     Launch(Box<Launch>),
     /// A command, which the child answers.
     Command {
@@ -124,34 +130,6 @@ mod tests {
 
     fn said() -> FromChild {
         FromChild::Running { address: Address("127.0.0.1:1".into()) }
-    }
-
-    /// The first message of a node of the first release to a child, and its parts.
-    const LAUNCH: [&[u8]; 6] = [
-        // The launch of executor 2 of app 3.
-        b"\x00\x03\x01\x02",
-        // Name, binary, arguments, executors, slots and memory of an executor and of an app master.
-        b"\x01a\x01\x07\x01\x02-x\x02\x01d\x002",
-        // Labels, strategy, priority, state folder and savepoint.
-        b"\x00\x04pack\x01\x05app-3\x00",
-        // Token, cluster, incarnation and masters.
-        b"\x09\x05\x04\x01\x01\x03m:1",
-        // Checkpoints, host, transport, advertised host and certificates.
-        b"\x07file:/c\x01h\x04auto\x00\x01\x02ca\x04cert\x03key",
-        // The filter for the log.
-        b"\x04info",
-    ];
-
-    #[test]
-    fn the_first_release_launches_children_in_the_same_way() {
-        let bytes = LAUNCH.concat();
-        let message: ToChild = postcard::from_bytes(&bytes).expect("it is one");
-        let ToChild::Launch(launch) = &message else { panic!("{message:?}") };
-        let spec = &launch.order.spec;
-        assert_eq!((spec.strategy.as_str(), spec.priority, &spec.from), ("pack", -1, &None));
-        assert_eq!((spec.executor.memory, spec.app_master.memory), (100, 50));
-        assert_eq!((launch.checkpoints.as_str(), launch.log.as_str()), ("file:/c", "info"));
-        assert_eq!(postcard::to_allocvec(&message), Ok(bytes));
     }
 
     #[tokio::test]

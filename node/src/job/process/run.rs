@@ -17,6 +17,7 @@ use gear_core::host::process::Process;
 use gear_core::host::{
     AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults, PulseProcess, ReadAhead,
 };
+use gear_core::link::handshake::{VERSIONS, Versions};
 use gear_core::time::Time;
 use gear_core::worker::exit_without_input;
 use gear_net::runtime::spawned;
@@ -32,7 +33,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::ports::{JobPorts, cannot_listen};
-use super::protocol::{FromChild, Launch, ToChild, read, write};
+use super::protocol::{FromChild, Launch, NO_WORKER, ToChild, read, write};
 use super::watch::WatchedGuard;
 use super::watchdog::run_watchdog;
 use crate::job::embedded::RunError;
@@ -45,9 +46,6 @@ use crate::runtime::drivers::transport::{ProcessTransport, TransportConfig, shar
 use crate::runtime::drivers::{IoThread, RemoteStore};
 use crate::runtime::print;
 use crate::runtime::print::log::start_logging;
-
-/// The exit code of a process whose worker is gone.
-const ORPHAN: i32 = 3;
 
 /// Parses the arguments with which a job was submitted.
 type Parse<'a> = dyn Fn(&[String]) -> Result<ParsedCommand<'a>, clap::Error> + 'a;
@@ -162,18 +160,10 @@ async fn receive_messages(
     handled: oneshot::Receiver<Handle>,
     say: UnboundedSender<OutgoingMessage>,
 ) {
-    let launched = match read(&mut reading).await {
-        Ok(Some(ToChild::Launch(launched))) => launched,
-        other => {
-            let why = match other {
-                Err(error) => error.to_string(),
-                Ok(None) => "it has closed the connection".into(),
-                Ok(Some(_)) => "it sent another message first".into(),
-            };
-            print::tell(format_args!("the worker did not send what this process is to run: {why}"));
-            std::process::exit(ORPHAN);
-        }
-    };
+    let launched = read_launch(&mut reading).await.unwrap_or_else(|why| {
+        print::tell(format_args!("the worker did not send what this process is to run: {why}"));
+        std::process::exit(NO_WORKER);
+    });
     // If this fails, the receiver has already begun to end the process.
     let _ = launch.send(launched);
     let handle = tokio::select! {
@@ -181,7 +171,7 @@ async fn receive_messages(
         handle = handled => handle,
         // The worker sends nothing before the process listens, so this read returns only if the
         // worker is gone.
-        _ = read::<ToChild>(&mut reading) => std::process::exit(ORPHAN),
+        _ = read::<ToChild>(&mut reading) => std::process::exit(NO_WORKER),
     };
     let Ok(handle) = handle else { return };
     while let Ok(Some(message)) = read(&mut reading).await {
@@ -192,7 +182,20 @@ async fn receive_messages(
             let _ = say.send((FromChild::Answer { id, answer }, None));
         }));
     }
-    std::process::exit(ORPHAN);
+    std::process::exit(NO_WORKER);
+}
+
+/// Reads the first messages of the worker: its protocol, and what this process is to run.
+async fn read_launch(reading: &mut OwnedReadHalf) -> Result<Box<Launch>, String> {
+    const CLOSED: &str = "it has closed the connection";
+    let versions: Versions = read(reading).await.map_err(|it| it.to_string())?.ok_or(CLOSED)?;
+    if versions.common(VERSIONS).is_none() {
+        return Err(format!("it has protocol {versions}, and this program {VERSIONS}"));
+    }
+    match read(reading).await.map_err(|it| it.to_string())?.ok_or(CLOSED)? {
+        ToChild::Launch(launch) => Ok(launch),
+        ToChild::Command { .. } => Err("it sent another message first".into()),
+    }
 }
 
 /// Runs the app master or executor that the worker has requested, until it ends.

@@ -9,8 +9,7 @@ use gear_core::dsl::Job;
 
 use super::describe::print_answer;
 
-/// The value of [`DESCRIBE`](super::DESCRIBE) that asks for this. Earlier versions describe the job
-/// then.
+/// The value of [`DESCRIBE`](super::DESCRIBE) that asks for this.
 pub(crate) const WITH_STREAMS: &str = "streams";
 /// The prefix of the line with the answer.
 pub(crate) const STREAMS: &str = "gear-streams: ";

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use gear_core::id::ConnectionId;
 use gear_core::time::Time;
-use gear_core::wire::stream::Decoder;
 
 use crate::random::Random;
 
@@ -29,8 +28,6 @@ pub(crate) struct Conn {
     /// The connection is broken. Nothing that is written arrives, even if an end does not know it
     /// yet.
     pub(crate) severed: bool,
-    /// Reads what is written to an end that has the protocol of an earlier release.
-    pub(crate) old_reader: Option<Box<Decoder>>,
 }
 
 /// One end of a connection.

@@ -28,7 +28,6 @@ mod overload;
 mod pauses;
 mod phases;
 mod real;
-pub(crate) mod releases;
 mod remote;
 mod retention;
 mod services;
@@ -212,19 +211,7 @@ pub(crate) fn run_setup<F: gear_core::host::Faults>(
     wanted: &Wanted,
     options: &Options,
 ) -> Report {
-    run_beside::<F>(None, scenario, setup, swarm, wanted, options)
-}
-
-/// The same, perhaps with processes of an earlier release.
-fn run_beside<F: gear_core::host::Faults>(
-    release: Option<releases::Release>,
-    scenario: &'static str,
-    setup: &Setup,
-    swarm: &Swarm,
-    wanted: &Wanted,
-    options: &Options,
-) -> Report {
-    let real = Real::<F>::new(swarm).with_probe_ports(true).with_release(release);
+    let real = Real::<F>::new(swarm).with_probe_ports(true);
     let real = real.with_watchdogs(swarm.is_timed());
     let run = || simulate(setup, &real, swarm, options);
     let mut report = choosing(setup.seed, run);

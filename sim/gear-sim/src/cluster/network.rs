@@ -117,7 +117,6 @@ impl World<'_> {
             accepted: false,
             dialed: false,
             severed: false,
-            old_reader: None,
         });
         self.processes[process].backend.conns.insert(id, (conn, 0));
         let at = self.travel(machine, host);
@@ -194,10 +193,9 @@ impl World<'_> {
     }
 
     /// A process writes.
-    pub(crate) fn write(&mut self, process: usize, id: ConnectionId, mut bytes: Vec<u8>) {
+    pub(crate) fn write(&mut self, process: usize, id: ConnectionId, bytes: Vec<u8>) {
         let Some(&(conn, side)) = self.processes[process].backend.conns.get(&id) else { return };
         assert!(!bytes.is_empty(), "a process writes something or nothing");
-        self.check_release(conn, side, &mut bytes);
         if let Some(until) = self.stalls(&self.backend.conns[conn], bytes.len()) {
             self.backend.conns[conn].pipes[side].not_before(until);
         }

@@ -20,7 +20,6 @@ use gear_core::time::Time;
 
 use super::client::Client;
 use super::jobs::{Jobs, app_plan, program_with};
-use super::releases::Release;
 use super::subject::{
     AppLook, Assembly, Channels, ChildStart, ClientStart, ExecutorLook, KnownApp, KnownCluster,
     Look, NodeLook, NodeStart, Subject, TaskLook,
@@ -35,7 +34,6 @@ pub struct Real<'a, F: Faults> {
     /// True if nodes take part in checks. Only the direct simulator answers at their probe ports.
     has_probe_ports: bool,
     has_watchdogs: bool,
-    release: Option<Release>,
     faults: PhantomData<fn() -> F>,
 }
 
@@ -43,22 +41,12 @@ impl<'a, F: Faults> Real<'a, F> {
     /// The processes run these jobs.
     #[must_use]
     pub const fn new(jobs: &'a dyn Jobs) -> Self {
-        Self {
-            jobs,
-            has_probe_ports: false,
-            has_watchdogs: false,
-            release: None,
-            faults: PhantomData,
-        }
+        Self { jobs, has_probe_ports: false, has_watchdogs: false, faults: PhantomData }
     }
 
     /// Whether executors tell their peers of a watchdog, which the simulator has to run.
     pub(crate) const fn with_watchdogs(self, has_watchdogs: bool) -> Self {
         Self { has_watchdogs, ..self }
-    }
-
-    pub(super) const fn with_release(self, release: Option<Release>) -> Self {
-        Self { release, ..self }
     }
 
     pub(crate) const fn with_probe_ports(self, has_probe_ports: bool) -> Self {
@@ -119,10 +107,6 @@ impl<F: Faults> Assembly for Real<'_, F> {
                 })
             }
         })
-    }
-
-    fn release(&self) -> Option<Release> {
-        self.release
     }
 
     fn client(&self, start: &ClientStart<'_>) -> Box<dyn Subject> {

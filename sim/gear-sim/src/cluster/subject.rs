@@ -341,11 +341,6 @@ pub struct LaterWish {
 
 /// Creates the processes of a cluster.
 pub trait Assembly {
-    /// The earlier release that some of the processes stand for.
-    fn release(&self) -> Option<super::releases::Release> {
-        None
-    }
-
     /// The process of a node.
     fn node(&self, start: &NodeStart<'_>) -> Box<dyn Subject>;
 

@@ -11,7 +11,6 @@ use gear_core::change::{self, ChangeRequest, StreamTypes, UpdateFacts};
 use gear_core::control::{AppSpec, DesiredState, LaunchOrder};
 use gear_core::dag::scale;
 use gear_core::dsl::Job;
-use gear_core::link::handshake::VERSIONS;
 use gear_core::time::Duration;
 
 use super::brokers::Brokers;
@@ -154,8 +153,8 @@ impl Swarm {
     fn facts(&self, of: &AppSpec, next: &AppSpec) -> UpdateFacts {
         let job = |spec: &AppSpec| {
             let mut job = change::DescribedJob::default();
-            (job.protocol, job.arguments) = (VERSIONS.highest, spec.job_arguments().to_vec());
-            job.graph = Some(self.built_for(0, spec).job.graph);
+            job.arguments = spec.job_arguments().to_vec();
+            job.graph = self.built_for(0, spec).job.graph;
             job.streams = Some(StreamTypes::default());
             job
         };
@@ -169,7 +168,7 @@ impl Swarm {
     /// replaces the whole app, as the refusal advises.
     fn updated(&self, of: &AppSpec, next: AppSpec, part: BTreeSet<String>) -> AppSpec {
         let facts = self.facts(of, &next);
-        let graphs = || facts.old.iter().chain([&facts.new]).flat_map(|job| &job.graph);
+        let graphs = || facts.old.iter().chain([&facts.new]).map(|job| &job.graph);
         let only = part.into_iter().filter(|uid| graphs().any(|it| it.find(uid).is_some()));
         let request = ChangeRequest::Update { binary: None, arguments: None, only: only.collect() };
         match change::plan(&request, &next, &facts).map(|plan| (plan.replaces, plan.spec)) {
@@ -485,7 +484,7 @@ impl Work for Swarm {
 
     fn scaled(&self, spec: &AppSpec, random: &mut Random) -> Option<BTreeMap<String, u32>> {
         let mut facts = self.facts(spec, spec);
-        let graph = facts.new.graph.as_mut()?;
+        let graph = &mut facts.new.graph;
         let place = random.place(graph.processors.len());
         let (uid, tasks) = (graph.processors[place].uid.clone(), random.between(1, 4) as u32);
         scale(graph, &[(uid.clone(), tasks)]).ok()?;

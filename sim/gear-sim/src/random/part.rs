@@ -40,8 +40,6 @@ pub(crate) enum Part {
     Memory = 52,
     /// All of the scenario `founding`.
     Founding = 53,
-    /// The earlier release of the scenario `upgrade`.
-    Release = 54,
     /// A job whose operators read a table.
     Tables = 61,
     /// A job whose connectors are made with the kit.

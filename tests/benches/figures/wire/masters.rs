@@ -89,11 +89,7 @@ impl Led {
                 kind::PING => encode_entry(kind::PONG, &(), &mut answer).unwrap(),
                 _ => {
                     let message = decode_message(kind::CONTROL, entry).unwrap();
-                    let (ControlMessage::AppReport(report)
-                    | ControlMessage::TroubledReport { report, .. }
-                    | ControlMessage::ProgressReport { report, .. }
-                    | ControlMessage::OriginReport { report, .. }) = message
-                    else {
+                    let ControlMessage::AppReport(report) = message else {
                         continue;
                     };
                     if let (Some(outcome), false) = (report.outcome, self.exits) {

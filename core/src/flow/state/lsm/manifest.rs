@@ -18,23 +18,13 @@ use crate::flow::state::lsm::lazy_expiry::ExpiryHistory;
 
 /// The format of SST files and manifests. No release wrote the formats before it.
 pub const LSM_VERSION: u16 = 5;
-/// The first version of the protocol between processes whose builds read that format.
-pub const LSM_VERSION_SINCE: u16 = 13;
 /// The format of a manifest whose SST files may have the pages of large keys.
 pub const PAGES_VERSION: u16 = 6;
-/// The first version of the protocol between processes whose builds read that format.
-pub const PAGES_VERSION_SINCE: u16 = 14;
 /// With entries that share their keys, a manifest's format is this much higher.
 const SHARED_KEYS: u16 = 2;
-const SHARED_KEYS_SINCE: u16 = 15;
-/// Each format of manifests, with the first version of the protocol whose builds read it. A
-/// manifest has the lowest one that fits, so that earlier builds can continue where possible.
-pub const LSM_FORMATS: [(u16, u16); 4] = [
-    (LSM_VERSION, LSM_VERSION_SINCE),
-    (PAGES_VERSION, PAGES_VERSION_SINCE),
-    (LSM_VERSION + SHARED_KEYS, SHARED_KEYS_SINCE),
-    (PAGES_VERSION + SHARED_KEYS, SHARED_KEYS_SINCE),
-];
+/// Each format of manifests. The number tells a reader which features the SST files have.
+pub const LSM_FORMATS: [u16; 4] =
+    [LSM_VERSION, PAGES_VERSION, LSM_VERSION + SHARED_KEYS, PAGES_VERSION + SHARED_KEYS];
 /// What SST files begin with.
 pub(super) const HEADER: [u8; 6] = header(false, false);
 

@@ -38,10 +38,7 @@ pub(crate) use self::entry::{ByClock, EVENT, LsmEntry, RawEntry, TableKind, WALL
 use self::filter::SstFilter;
 pub(crate) use self::filter::spread_hash;
 pub(crate) use self::manifest::Manifest;
-pub use self::manifest::{
-    LSM_FORMATS, LSM_VERSION, LSM_VERSION_SINCE, PAGES_VERSION, PAGES_VERSION_SINCE, is_lsm,
-    is_sst_file,
-};
+pub use self::manifest::{LSM_FORMATS, LSM_VERSION, PAGES_VERSION, is_lsm, is_sst_file};
 pub use self::outside::{ExternalEntry, ExternalReader};
 pub(crate) use self::read::{FAILURES_MAX, FetchedBlocks, ReadCoverage, SstRead};
 use self::sst::{BlockIndex, SstInfo};

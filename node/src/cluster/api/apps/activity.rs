@@ -97,7 +97,7 @@ pub(super) async fn ask_node_of<T: DeserializeOwned>(
 }
 
 /// Answers a query, or lets the node of the app master answer it. `T` is the type of the
-/// answer: a node of an earlier version leaves out some of its fields.
+/// answer.
 pub(super) async fn answer<T: DeserializeOwned + Serialize>(
     api: &Api,
     app: &AppStatus,
@@ -129,15 +129,15 @@ pub(super) async fn answer<T: DeserializeOwned + Serialize>(
 
 /// The edges of an app's graph.
 async fn edges(describer: &Describer, app: &AppStatus) -> Result<Vec<Edge>, Problem> {
-    let description = describer.describe_app(app).await.ok();
-    description.and_then(|it| Some(it.graph.as_ref()?.edges.clone())).ok_or_else(|| {
+    let description = describer.describe_app(app).await.map_err(|problem| {
         let what = format!(
-            "the program of {} does not show its graph: build it with this version of Gear; \
-             `gear-node app {}` names the partition that holds event time back",
-            app.app, app.app.0
+            "the program of {} does not show its graph: {}; `gear-node app {}` names the partition \
+             that holds event time back",
+            app.app, problem.detail, app.app.0
         );
         Problem::new(Code::Refused, what)
-    })
+    })?;
+    Ok(description.graph.edges.clone())
 }
 
 /// The problem of a request that needs the report of an app master which is still starting.

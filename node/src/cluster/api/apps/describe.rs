@@ -76,12 +76,18 @@ impl Describer {
     }
 
     /// The description of a binary's job with these arguments. If the node does not have the
-    /// binary, it is fetched from another one.
+    /// binary, it is fetched from another one. A job of another protocol is refused.
     pub(crate) async fn describe(
         &self,
         digest: Digest,
         arguments: &[String],
     ) -> Result<Arc<Description>, Problem> {
+        let description = self.ask(digest, arguments).await?;
+        description.check_protocol().map_err(|why| Problem::new(Code::BadJob, why))?;
+        Ok(description)
+    }
+
+    async fn ask(&self, digest: Digest, arguments: &[String]) -> Result<Arc<Description>, Problem> {
         let key = (digest, arguments.to_vec());
         if let Some(known) = self.descriptions.find(&key) {
             return Ok(known);
@@ -99,8 +105,7 @@ impl Describer {
         Ok(description)
     }
 
-    /// The outline of a binary's job. None if the binary was built with an earlier version of Gear,
-    /// or cannot be run.
+    /// The outline of a binary's job. None if the binary cannot be run.
     pub(super) async fn outline(&self, digest: Digest) -> Option<Arc<Outline>> {
         if let Some(known) = self.outlines.find(&digest) {
             return Some(known);
@@ -111,8 +116,7 @@ impl Describer {
         Some(outline)
     }
 
-    /// What the streams of a binary's job carry with these arguments. None if the binary was built
-    /// with an earlier version of Gear.
+    /// What the streams of a binary's job carry with these arguments. None if it does not answer.
     pub(crate) async fn streams(
         &self,
         digest: Digest,
@@ -154,7 +158,7 @@ impl Describer {
         job: &Description,
         saved_by: &Description,
     ) -> BTreeMap<String, String> {
-        let has = |uid: &str| job.graph.as_ref().is_some_and(|graph| graph.find(uid).is_some());
+        let has = |uid: &str| job.graph.find(uid).is_some();
         let differs = |(uid, state): &(&String, &Vec<u8>)| job.states.get(*uid) != Some(*state);
         let other = saved_by.states.iter().filter(differs).filter(|(uid, _)| has(uid));
         let other: BTreeMap<_, _> =
@@ -175,17 +179,20 @@ impl Describer {
         Ok((path, turn))
     }
 
+    /// The job of an app, also if it can no longer run: its next version is compared with it.
     pub(crate) async fn describe_app(&self, app: &AppStatus) -> Result<Arc<Description>, Problem> {
         let digest = Digest::from_bytes(&app.spec.binary)
             .ok_or_else(|| Problem::not_found(format!("{} has no binary", app.app)))?;
-        self.describe(digest, app.spec.job_arguments()).await
+        self.ask(digest, app.spec.job_arguments()).await
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use gear_core::link::handshake::Versions;
+
     use super::*;
-    use crate::cluster::api::tests::double::{Double, api, keep_job, known_job};
+    use crate::cluster::api::tests::double::{Double, api, description, keep_job, known_job};
     use crate::cluster::api::{PeerBinaries, Peers};
     use crate::cluster::security::Access;
 
@@ -200,6 +207,20 @@ mod tests {
         let problem =
             api.describer().describe(binary, &[]).await.expect_err("it cannot be fetched");
         assert_eq!(problem.code, Code::Internal, "{problem}");
+    }
+
+    #[tokio::test]
+    async fn a_job_of_another_protocol_is_refused_with_the_steps_to_take() {
+        let api = api(&Arc::new(Double::new(1)), Access::everybody(), None);
+        let (binary, arguments) = (known_job(&api, &[]), vec!["old".to_owned()]);
+        let (engine, wire) = ("0.1.1".into(), Versions { lowest: 2, highest: 15 });
+        let job = Description { engine, wire, ..description() };
+        api.describer().keep((binary, arguments.clone()), Arc::new(job));
+        let problem = api.describer().describe(binary, &arguments).await.expect_err("it is old");
+        assert_eq!(problem.code, Code::BadJob);
+        for part in ["Gear 0.1.1, of protocol 2 to 15", "keeps its state", "`gear-node update"] {
+            assert!(problem.detail.contains(part), "{problem}");
+        }
     }
 
     #[tokio::test]

@@ -81,7 +81,7 @@ pub(super) async fn tell_input(api: &Api, spec: &AppSpec) {
     let tell = async {
         let Ok(cluster) = api.cluster().await else { return };
         // Also if there are none: when the same job was submitted before, there may have been
-        // some. A leader of an earlier version refuses this.
+        // some.
         let nodes = bytes_by_node(&machines, &cluster);
         let _ = api.execute(ClientRequest::Input { job: spec.job(), nodes }).await;
     };

@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use super::TAG;
 use crate::cluster::api::Api;
 use crate::cluster::api::http::extract::{Forwarded, Params};
-use crate::cluster::client::{code, with_parameter};
+use crate::cluster::client::with_parameter;
 use crate::cluster::logs::{ANSWER_BYTES_MAX, LOG_BYTES_MAX};
 use crate::cluster::types::errors::{Code, Problem};
 use crate::cluster::types::{LogEnd, Logs, LogsQuery, node_text};
@@ -56,17 +56,7 @@ pub(crate) async fn tail(
     if !forwarded {
         let all = format!("/api/v1/apps/{}/logs?bytes={bytes}", app.0);
         let path = with_parameter(&all, "process", process);
-        for (node, mut answer) in api.ask_others::<Logs>(&path, NODE_TIME_MAX).await {
-            // The first release does not know the second parameter.
-            if let (Some(process), Err(error)) = (process, &answer)
-                && code(error) == Some(Code::BadRequest)
-                && let Ok(client) = api.others().client(node)
-            {
-                answer = client.within(NODE_TIME_MAX).get(&all).await;
-                if let Ok(Logs { logs, .. }) = &mut answer {
-                    logs.retain(|log| log.process == process);
-                }
-            }
+        for (node, answer) in api.ask_others::<Logs>(&path, NODE_TIME_MAX).await {
             match answer {
                 Ok(theirs) => {
                     let address = api.others().address(node);

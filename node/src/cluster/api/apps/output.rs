@@ -3,7 +3,6 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use gear_core::host::process::{Answer, Command};
-use gear_core::tail::TAIL_SINCE;
 use serde::Deserialize;
 
 use super::TAG;
@@ -11,7 +10,7 @@ use super::activity::ask_node_of;
 use crate::cluster::api::Api;
 use crate::cluster::api::http::extract::{Forwarded, Params};
 use crate::cluster::client::with_parameter;
-use crate::cluster::types::errors::{Code, Problem};
+use crate::cluster::types::errors::Problem;
 use crate::dashboard::output::SinkOutput;
 
 /// Which records to show.
@@ -37,11 +36,6 @@ pub(crate) async fn latest(
     let path = with_parameter("output", "sink", Some(&sink));
     if let Some(output) = ask_node_of(&api, &app, forwarded, &path).await? {
         return Ok(Json(output));
-    }
-    if api.describer().describe_app(&app).await?.wire.highest < TAIL_SINCE {
-        let what = "the job was built with an earlier version of Gear, which cannot show the \
-                    records of a sink: build it with this version, and update the app";
-        return Err(Problem::new(Code::Refused, what));
     }
     let (process, _) = api.app_master(&app)?;
     match api.backend().command(process, Command::Tail { sink }).await {

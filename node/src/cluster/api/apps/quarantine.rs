@@ -137,27 +137,13 @@ async fn group_command<T: DeserializeOwned + From<QuarantineResult>>(
     what: &str,
     of: impl Fn(QuarantineGroup) -> Command,
 ) -> Result<T, Problem> {
-    let refused = |what: &str| Problem::new(Code::Refused, what);
     let Some(known) = group_of(group) else {
         let what = format!("`{group}` is not the id of a group: list the quarantine first");
         return Err(Problem::not_found(what));
     };
     check_runs(api, app).await?;
-    if api.describer().describe_app(app).await?.wire.highest < Command::GROUPS_SINCE {
-        return Err(refused(
-            "the job was built with an earlier version of Gear, which can only replay or delete \
-             all records of the quarantine together: build it with this version, and update the \
-             app",
-        ));
-    }
     let path = format!("groups/{group}/{what}");
-    command(api, app, forwarded, &path, of(known)).await.map_err(|problem| match problem.code {
-        Code::NotFound | Code::NoSuchMethod => refused(
-            "the node of the app master runs an earlier version of Gear, which can only replay or \
-             delete all records of the quarantine together: upgrade all nodes first",
-        ),
-        _ => problem,
-    })
+    command(api, app, forwarded, &path, of(known)).await
 }
 
 fn log(principal: Option<Extension<Principal>>, done: &str, app: &AppStatus) {

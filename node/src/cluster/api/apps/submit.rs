@@ -15,7 +15,6 @@ use super::binaries::spread;
 use super::forgotten::{UnknownApp, avoid_old_state, check_state, unknown_app};
 use super::locality::tell_input;
 use super::savepoints::{find_savepoint, note_on};
-use crate::cluster::api::changes::autoscaling::check_range;
 use crate::cluster::api::changes::versions::submitted;
 use crate::cluster::api::http::extract::{Idempotency, Json as Body};
 use crate::cluster::api::nodes::checkpoints::probe_store;
@@ -124,7 +123,6 @@ pub(crate) async fn describe(
 ) -> Result<(AppSpec, Arc<Description>), Problem> {
     let digest: Digest = request.binary.parse()?;
     check(request)?;
-    check_range(api, digest, &request.arguments).await?;
     let description = api.describer().describe(digest, &request.arguments).await?;
     if !description.problems.is_empty() {
         return Err(Problem::new(Code::BadJob, description.problems.join("\n")));

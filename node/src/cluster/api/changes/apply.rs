@@ -107,7 +107,7 @@ async fn replace(
     declared.sets_memory = request.app.memory_bytes.is_some();
     // Without its binary, an app can still be replaced by another version.
     let old = api.describer().describe_app(&app).await.ok();
-    let graphs = old.as_ref().and_then(|it| it.graph.as_ref()).zip(new.graph.as_ref());
+    let graphs = old.as_ref().map(|it| (&it.graph, &new.graph));
     let (kind, asked, differences) =
         match Reconciliation::of(&app, all, declared.version(&app.spec), graphs) {
             Reconciliation::Change(kind, asked, differences) => (kind, asked, differences),

@@ -1,44 +1,24 @@
 //! Endpoints for apps that scale themselves within a range of executors.
 
-use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use gear_core::change::ChangeRequest;
-use gear_core::compat::JobArguments;
-use gear_core::control::{AUTOSCALING_SINCE, ClientRequest, Decision, ExecutorRange, Reply};
+use gear_core::control::{ClientRequest, Decision, ExecutorRange, Reply};
 
 use super::preview::preview_of;
 use super::versions::change;
+use crate::cluster::api::Api;
 use crate::cluster::api::apps::TAG;
 use crate::cluster::api::http::extract::{Forwarded, Idempotency, Json as Body};
 use crate::cluster::api::nodes::incidents::advised;
-use crate::cluster::api::{Api, Digest};
 use crate::cluster::metrics::since_epoch;
 use crate::cluster::types::errors::{Code, Problem};
 use crate::cluster::types::{
     AutoscaleRequest, AutoscaledApp, Autoscaling, ChangePreview, Done, ScalingDecision, Submitted,
 };
-
-/// Refuses arguments with a range of executors if the leader or the job is too old for one.
-pub(crate) async fn check_range(
-    api: &Api,
-    binary: Digest,
-    arguments: &[String],
-) -> Result<(), Problem> {
-    let arguments = JobArguments::parse(arguments);
-    let Some(range) = arguments.range() else { return Ok(()) };
-    api.autoscaling().await?;
-    let without = arguments.with_size(range.min, None).with_tasks_only_of(|_| false).into_words();
-    if api.describer().describe(binary, &without).await?.wire.highest < AUTOSCALING_SINCE {
-        let what = "the job was built with a version of Gear that cannot scale itself: build it \
-                    again, or give the app a fixed number with --executors";
-        return Err(Problem::new(Code::BadJob, what));
-    }
-    Ok(())
-}
 
 impl AutoscaleRequest {
     fn to_change(&self) -> Result<ChangeRequest, Problem> {
@@ -52,12 +32,9 @@ impl AutoscaleRequest {
     responses((status = 200, body = Autoscaling), (status = "default", body = Problem)))]
 pub(crate) async fn get(State(api): State<Api>) -> Result<Json<Autoscaling>, Problem> {
     let (status, now) = (api.autoscaling().await?, since_epoch(SystemTime::now()));
-    // A leader of an earlier version refuses the question, and holds no app.
-    let held = match api.ask(ClientRequest::Held).await {
-        Ok(Reply::Held(apps)) => apps,
-        Ok(other) => return Err(Problem::of_reply(&other)),
-        Err(problem) if problem.code == Code::Refused => BTreeSet::new(),
-        Err(problem) => return Err(problem),
+    let held = match api.ask(ClientRequest::Held).await? {
+        Reply::Held(apps) => apps,
+        other => return Err(Problem::of_reply(&other)),
     };
     let dated = |it: Decision| ScalingDecision { at: now - it.age.as_secs_f64(), text: it.text };
     let apps = status.apps.into_iter().map(|(app, it)| AutoscaledApp {

@@ -10,7 +10,7 @@ use crate::cluster::api::apps::TAG;
 use crate::cluster::api::http::extract::Forwarded;
 use crate::cluster::api::{Api, REQUEST_TIME_MAX};
 use crate::cluster::types::Done;
-use crate::cluster::types::errors::{Code, Problem};
+use crate::cluster::types::errors::Problem;
 
 /// Asks the app master of an app to leave its executors to the next version.
 pub(super) async fn leave_executors(
@@ -22,17 +22,7 @@ pub(super) async fn leave_executors(
     if let Some(node) = elsewhere {
         let (path, body) = ("executors/leave", json!({}));
         let left = api.others().forward(node, app.app, forwarded, path, &body, REQUEST_TIME_MAX);
-        return left.await.map_err(|problem: Problem| match problem.code {
-            Code::NotFound | Code::NoSuchMethod => {
-                let what = format!(
-                    "{} runs an earlier version of Gear, which can only replace a whole app: \
-                     upgrade all nodes first, or leave out --only",
-                    api.others().name(node)
-                );
-                Problem::new(Code::Refused, what)
-            }
-            _ => problem,
-        });
+        return left.await;
     }
     match api.backend().command(process, Command::Leave).await {
         Answer::Done => Ok(Done { done: format!("{} leaves its executors", app.app) }),
@@ -84,8 +74,8 @@ mod tests {
             let done = update(State(api.clone()), app, Forwarded(false), key, request).await;
             done.map(|it| it.0.app).map_err(|it| it.detail)
         };
-        let earlier = ask("alarm").await.expect_err("nothing is known of its records");
-        assert!(earlier.contains("an earlier version of Gear: leave out --only"), "{earlier}");
+        let unknown = ask("alarm").await.expect_err("nothing is known of its records");
+        assert!(unknown.contains("what its streams carry: leave out --only"), "{unknown}");
         for argument in ["--fast", "--alarm"] {
             let key = (binary, vec![argument.to_owned()]);
             api.describer().keep_streams(key, StreamTypes::default());

@@ -50,7 +50,7 @@ fn startable(cluster: &ClusterStatus, new: &AppSpec) -> u32 {
 
 /// What to know before a part of an app is replaced by `new`, in `more` executors.
 fn describe_part(new: &Description, part: &BTreeSet<String>, more: u32, notes: &mut Vec<String>) {
-    let on = new.graph.iter().flat_map(|graph| going_on(graph, part));
+    let on = going_on(&new.graph, part).into_iter();
     notes.push(format!(
         "these operators keep running with their state, unless they ask a service or their streams \
          change: {}; all others restart from the last epoch",

@@ -1,34 +1,19 @@
 //! Collects what [`change::plan`] has to know, and words its refusals with the commands that help.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures_util::StreamExt as _;
 use gear_core::change::{
     self, ChangePlan, ChangeRefusal, ChangeRequest, DescribedJob, UpdateFacts, Versions,
 };
-use gear_core::checkpoint::history::History;
-use gear_core::compat::{DROP_STATE, JobArguments, Reason, ReasonKind, Remedy};
+use gear_core::compat::{DROP_STATE, JobArguments, Reason, Remedy};
 use gear_core::control::{AppSpec, AppStatus};
 use gear_core::dag::PartError;
 use gear_core::dag::scale::find;
-use gear_core::flow::state::lsm::{LSM_FORMATS, is_sst_file};
-use gear_core::flow::state::{SNAPSHOT_HEADER, SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE};
-use object_store::{GetOptions, ObjectStore};
 
-use super::autoscaling::check_range;
 use crate::cluster::api::apps::forgotten::check_state;
-use crate::cluster::api::{Api, Backend, Describer, Digest};
+use crate::cluster::api::{Api, Describer, Digest};
 use crate::cluster::types::errors::{Code, Problem};
 use crate::job::process::Description;
-
-/// How many objects of the state are looked at together: a cloud's store takes a while for each.
-const OBJECTS_AT_ONCE: usize = 8;
-/// Why an earlier build cannot continue with a state in an LSM tree.
-const IN_LSM: &str = "this binary was built with an earlier version of Gear, and cannot read \
-                         the format in which the present version stores a large state. Build the \
-                         program with the present version, or start this binary from a savepoint \
-                         that it has made itself";
 
 /// A plan, and the jobs of both versions.
 pub(super) struct Planned {
@@ -43,7 +28,7 @@ pub(super) struct Planned {
 pub(super) fn refused(refusal: &ChangeRefusal) -> Problem {
     let whole = "leave out --only";
     let advice = match refusal {
-        ChangeRefusal::CannotScale | ChangeRefusal::Operator(_) => {
+        ChangeRefusal::Operator(_) => {
             return Problem::new(Code::BadJob, refusal.to_string());
         }
         ChangeRefusal::PartAtMostOnce => {
@@ -94,17 +79,10 @@ pub(super) fn refused(refusal: &ChangeRefusal) -> Problem {
 
 fn job(of: &Description) -> DescribedJob {
     let (mut job, of) = (DescribedJob::default(), of.clone());
-    (job.name, job.protocol, job.arguments) = (of.name, of.wire.highest, of.arguments);
+    (job.name, job.arguments) = (of.name, of.arguments);
     (job.graph, job.states) = (of.graph, of.states);
     (job.output, job.connectors) = (of.output, of.connectors);
     job
-}
-
-/// The format of an object of a state; none if the store does not have it.
-async fn format_of(store: &dyn ObjectStore, name: String) -> Option<u16> {
-    let options = GetOptions::new().with_range(Some(0..SNAPSHOT_HEADER as u64));
-    let header = store.get_opts(&name.into(), options).await.ok()?.bytes().await.ok()?;
-    Some(u16::from_le_bytes(header.strip_prefix(b"GSNP")?.try_into().ok()?))
 }
 
 /// What a request does with an app.
@@ -123,12 +101,11 @@ pub(super) async fn plan(
     (facts.app, facts.spec, facts.outcome) = (app.app, app.spec.clone(), app.outcome.clone());
     facts.is_steady = app.app_master.is_some() && Versions::of(app, &all).successor().is_none();
     facts.old = old.as_deref().map(job);
-    let next = request.next_version(app, &all, facts.old.as_ref());
+    let next = request.next_version(app, &all);
     let mut next = next.map_err(|it| refused(&it))?;
     let digest = Digest::from_bytes(&next.binary).ok_or_else(|| {
         Problem::not_found(format!("the masters do not know the binary of {}", app.app))
     })?;
-    check_range(api, digest, &next.arguments).await?;
     if request.inherits_tasks() {
         forget_gone(describer, digest, &mut next).await?;
     }
@@ -144,14 +121,6 @@ pub(super) async fn plan(
         facts.new.streams = describer.streams(digest, &next.arguments).await.as_deref().cloned();
     }
     facts.log = api.commit_log(&app.spec.state).await?;
-    if LSM_FORMATS.iter().any(|(_, since)| new.wire.highest < *since) {
-        let [grown, in_lsm] =
-            in_newer_formats(api.backend(), &app.spec.state, &facts.log, new.wire.highest).await;
-        facts.newer_format = &grown - &in_lsm;
-        let is_kept = |uid: &String| new.graph.as_ref().is_none_or(|it| it.find(uid).is_some());
-        let reason = Reason::new(ReasonKind::Other, IN_LSM);
-        facts.misfits.extend(in_lsm.into_iter().filter(is_kept).map(|uid| (uid, reason.clone())));
-    }
     if let Some(old) = &old {
         for (uid, why) in describer.misfits(digest, &new, old).await {
             facts.misfits.insert(uid.clone(), Reason::of_operator(&uid, &why));
@@ -173,39 +142,7 @@ async fn forget_gone(
 ) -> Result<(), Problem> {
     let arguments = JobArguments::parse(&next.arguments);
     let bare = arguments.clone().with_tasks_only_of(|_| false).into_words();
-    if let Some(graph) = &describer.describe(binary, &bare).await?.graph {
-        next.arguments = arguments.with_tasks_only_of(|it| find(graph, it).is_ok()).into_words();
-    }
+    let graph = &describer.describe(binary, &bare).await?.graph;
+    next.arguments = arguments.with_tasks_only_of(|it| find(graph, it).is_ok()).into_words();
     Ok(())
-}
-
-/// The processors whose state has a format that a build with this protocol cannot read: those with
-/// growth of lists, and those in an LSM tree.
-async fn in_newer_formats(
-    backend: &dyn Backend,
-    state: &str,
-    log: &History,
-    protocol: u16,
-) -> [BTreeSet<String>; 2] {
-    // The first object of a chain has no growth, and the last one says whether there are sorted
-    // runs. The last epoch may have just begun a chain, and the next one continues as the epochs
-    // before it.
-    let tasks = log.epochs.iter().flat_map(|(_, record)| &record.tasks);
-    let telling = tasks.flat_map(|(key, task)| {
-        let later = task.chain.iter().skip(1).filter(|_| protocol < SNAPSHOT_VERSION_SINCE);
-        let objects = later.filter(|it| !is_sst_file(&it.name)).chain(task.chain.last());
-        objects.map(move |object| (key.uid.clone(), object.name.clone()))
-    });
-    let telling: BTreeSet<(String, String)> = telling.collect();
-    let store = backend.checkpoints().app(state);
-    let store = &*store;
-    let look = |(uid, name): (String, String)| async move { (uid, format_of(store, name).await) };
-    let looked = futures_util::stream::iter(telling.into_iter().map(look));
-    let found: Vec<_> = looked.buffer_unordered(OBJECTS_AT_ONCE).collect().await;
-    let unreadable = |format, since| {
-        let found = found.iter().filter(|(_, it)| *it == Some(format) && protocol < since);
-        found.map(|(uid, _)| uid.clone()).collect::<BTreeSet<_>>()
-    };
-    let in_lsm = LSM_FORMATS.into_iter().flat_map(|(format, since)| unreadable(format, since));
-    [unreadable(SNAPSHOT_VERSION, SNAPSHOT_VERSION_SINCE), in_lsm.collect()]
 }

@@ -81,10 +81,10 @@ impl ChangePreview {
     }
 
     /// Compares the jobs of both versions.
-    fn compare(&mut self, old: Option<&Graph>, new: Option<&Graph>) {
-        let Some((old, new)) = old.zip(new) else {
-            let what = "the differences between the jobs are not known: one of the binaries is \
-                        missing, or was built with an earlier version of Gear";
+    fn compare(&mut self, old: Option<&Graph>, new: &Graph) {
+        let Some(old) = old else {
+            let what = "the differences between the jobs are not known: the present program is \
+                        missing, or does not describe its job";
             self.notes.push(what.into());
             return;
         };
@@ -112,7 +112,7 @@ impl ChangePreview {
     /// Adds the graphs, the saved state, and why the next version cannot continue from it.
     fn show(&mut self, app: &AppStatus, planned: &Planned) {
         let Planned { plan, old, new, .. } = planned;
-        self.compare(old.as_ref().and_then(|it| it.graph.as_ref()), new.graph.as_ref());
+        self.compare(old.as_ref().map(|it| &it.graph), &new.graph);
         self.dag = Some(dag_of(new));
         self.stays = matches!(plan.replaces, UpdateScope::Tasks(_));
         self.problems = plan.refusals.iter().map(|it| refused(it).detail).collect();
@@ -204,11 +204,10 @@ mod tests {
     use gear_core::checkpoint::record::TaskKey;
     use gear_core::checkpoint::{EpochRecord, Record};
     use gear_core::control::Reply;
-    use gear_core::effect::{StoreReply, StoreRequest};
-    use gear_core::flow::state::SNAPSHOT_VERSION_SINCE;
+
     use gear_core::host::process::Answer;
     use gear_core::id::Epoch;
-    use gear_core::link::handshake::Versions;
+
     use gear_core::message::{Partition, TaskSnapshot};
 
     use super::*;
@@ -216,7 +215,6 @@ mod tests {
     use crate::cluster::api::http::extract::{Forwarded, Idempotency};
     use crate::cluster::api::tests::double::{Double, api, description, keep_job, known_job};
     use crate::cluster::security::Access;
-    use crate::runtime::drivers::store::perform;
 
     /// An app whose processors `count` and `seen` have saved 7 bytes each.
     fn with_state(double: &Double) {
@@ -320,70 +318,6 @@ mod tests {
             assert_eq!(preview.problems, [] as [&str; 0]);
             let is_it = |note: &String| note.contains("state of `count` in a way");
             assert_eq!(preview.notes.iter().any(is_it), has_note, "{new}: {preview:?}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_binary_that_cannot_read_the_state_is_refused_while_the_app_runs() {
-        let double = Arc::new(Double::new(1));
-        let object = |name: &str| ObjectRef { name: name.into(), len: 6, crc: 1 };
-        let chain = [object("state/whole"), object("state/added")].into();
-        let key = TaskKey { uid: "count".into(), index: 0, parallelism: 1 };
-        let tasks = [(key, TaskSnapshot { chain, ..TaskSnapshot::default() })].into();
-        let record = EpochRecord { epoch: Epoch(9), tasks, ..EpochRecord::default() };
-        double.write_record(AppId(1), &Record::Epoch(record));
-        let api = api(&double, Access::everybody(), None);
-        let digest = known_job(&api, &["--fast"]);
-        double.apps.lock().expect("not poisoned")[0].spec.binary = digest.to_bytes();
-        let app = double.apps.lock().expect("not poisoned")[0].clone();
-        let store = api.backend().checkpoints().app(&app.spec.state);
-        for (format, highest, is_refused) in
-            [(1, 2, false), (2, 2, true), (2, SNAPSHOT_VERSION_SINCE, false)]
-        {
-            let bytes = [&b"GSNP"[..], &[format, 0]].concat().into();
-            let put = StoreRequest::Put { name: "state/added".into(), bytes };
-            assert_eq!(perform(&*store, put).await, StoreReply::Done);
-            let new = Description { wire: Versions { lowest: 2, highest }, ..description() };
-            let argument = format!("--{format}-{highest}");
-            api.describer().keep((digest, vec![argument.clone()]), Arc::new(new));
-            let refused = try_update(&api, &argument).await.map_err(|it| it.detail);
-            let says = |text: String| text.contains("`count`") && text.contains("earlier version");
-            assert_eq!(refused.is_err_and(says), is_refused, "format {format}, {highest}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_binary_that_cannot_read_lsm_is_refused_unless_it_drops_their_operator() {
-        let double = Arc::new(Double::new(1));
-        // The chain of `count` is a manifest alone.
-        with_state(&double);
-        let api = api(&double, Access::everybody(), None);
-        let digest = known_job(&api, &["--fast"]);
-        double.apps.lock().expect("not poisoned")[0].spec.binary = digest.to_bytes();
-        let app = double.apps.lock().expect("not poisoned")[0].clone();
-        let put =
-            StoreRequest::Put { name: "state/x".into(), bytes: b"GSNP\x05\0.".to_vec().into() };
-        let store = api.backend().checkpoints().app(&app.spec.state);
-        assert_eq!(perform(&*store, put).await, StoreReply::Done);
-        keep_job(&api, digest, &["--others"], &[("rank", 1)]);
-        let others = api.describer().describe(digest, &["--others".to_owned()]).await;
-        let others = (*others.expect("it is known")).clone();
-        for (job, highest, is_refused) in [
-            (description(), 2, true),
-            (description(), 11, true),
-            (description(), 12, true),
-            (description(), 13, false),
-            (others, 11, false),
-        ] {
-            let arguments = vec![format!("--{highest}-{is_refused}"), DROP_STATE.to_owned()];
-            let new = Description { wire: Versions { lowest: 2, highest }, ..job };
-            api.describer().keep((digest, arguments.clone()), Arc::new(new));
-            let request = UpdateRequest { arguments: Some(arguments), ..UpdateRequest::default() };
-            let preview = update(State(api.clone()), Path("words".into()), Body(request)).await;
-            let problems = preview.expect("it is possible to say").0.problems;
-            let says = |it: &String| it.starts_with("`count`") && it.contains("a large state");
-            assert_eq!(problems.iter().any(says), is_refused, "{highest}: {problems:?}");
-            assert_eq!(problems.is_empty(), !is_refused, "{highest}: {problems:?}");
         }
     }
 

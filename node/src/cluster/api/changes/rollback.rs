@@ -40,7 +40,6 @@ async fn call_off(
             let (app, name) = (old.0, app.name.clone());
             Ok(Some(Submitted { app, name, note, ..Submitted::default() }))
         }
-        // A leader of an earlier version refuses this, too.
         Err(problem) if problem.code != Code::Refused => Err(problem),
         _ => Ok(None),
     }
@@ -87,7 +86,7 @@ mod tests {
 
     /// The first app with the binary to which a rollback returns.
     fn earlier(app: &AppStatus, all: &[AppStatus], to: Option<u64>) -> Result<u64, Problem> {
-        let next = ChangeRequest::Rollback(to.map(AppId)).next_version(app, all, None);
+        let next = ChangeRequest::Rollback(to.map(AppId)).next_version(app, all);
         let next = next.map_err(|it| refused(&it))?;
         Ok(all.iter().find(|it| it.spec.binary == next.binary).expect("it has run").app.0)
     }
@@ -129,7 +128,7 @@ mod tests {
         apps[0].spec = apps[0].spec.resized(2, "2..8".parse().ok());
         for (present, expected) in [(6, 6), (12, 8)] {
             apps[1].spec = apps[1].spec.resized(present, "1..16".parse().ok());
-            let next = ChangeRequest::Rollback(None).next_version(&apps[1], &apps, None).unwrap();
+            let next = ChangeRequest::Rollback(None).next_version(&apps[1], &apps).unwrap();
             assert_eq!((next.executors, next.range()), (expected, apps[0].spec.range()));
         }
     }

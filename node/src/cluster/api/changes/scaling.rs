@@ -24,9 +24,8 @@ pub(super) async fn as_scaled(api: &Api, app: AppStatus) -> Result<AppStatus, Pr
     let last = log.epochs.last().filter(|(_, record)| record.dag_version > 1);
     let Some((_, record)) = last else { return Ok(app) };
     // Without its binary, an app can still be replaced by another version.
-    let job = api.describer().describe_app(&app).await.ok();
-    let Some(graph) = job.as_ref().and_then(|job| job.graph.as_ref()) else { return Ok(app) };
-    let changed = changed_parallelism(record, &app.spec, graph);
+    let Ok(job) = api.describer().describe_app(&app).await else { return Ok(app) };
+    let changed = changed_parallelism(record, &app.spec, &job.graph);
     Ok(AppStatus { spec: app.spec.rescaled(&changed), ..app })
 }
 
@@ -96,7 +95,7 @@ mod tests {
         let mut app = double.apps.lock().expect("not poisoned")[0].clone();
         app.spec.binary = binary.to_bytes();
         let job = api.describer().describe_app(&app).await.expect("it is known");
-        let graph = job.graph.as_ref().expect("it is known");
+        let graph = &job.graph;
         let key = |uid: &str, parallelism| {
             let key = TaskKey { uid: uid.into(), index: 0, parallelism };
             (key, TaskSnapshot::default())

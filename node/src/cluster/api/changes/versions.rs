@@ -258,10 +258,10 @@ mod tests {
         let next = request
             .into_change()
             .expect("it is valid")
-            .next_version(&apps[0], &apps, None)
+            .next_version(&apps[0], &apps)
             .map(|it| it.arguments);
         assert_eq!(next, Ok(kept.clone()));
-        let back = ChangeRequest::Rollback(None).next_version(&apps[1], &apps, None);
+        let back = ChangeRequest::Rollback(None).next_version(&apps[1], &apps);
         assert_eq!(back.map(|it| it.arguments), Ok(kept.clone()));
         // The form of the dashboard begins with the arguments in this list.
         assert_eq!(Versions::of(&apps[0], &apps).all[0].spec.arguments, kept);

@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
-use gear_core::compat::ReasonKind;
 use gear_core::id::{AppId, NodeId};
 use gear_net::tls::{LOOK_INTERVAL, Stamp, stamp};
 use serde::Serialize;
@@ -197,15 +196,6 @@ impl OtherNodes {
 /// The problem that the client gets if another node has failed.
 pub(crate) fn problem(error: &ClientError) -> Problem {
     match error {
-        ClientError::Problem(problem)
-            if ReasonKind::of(&problem.detail) == ReasonKind::NoEndpoint =>
-        {
-            Problem::new(
-                Code::Refused,
-                "the node that has the answer runs an earlier version of Gear, which cannot send \
-                 it: upgrade all nodes first",
-            )
-        }
         // The client has shown a valid token. It was this node's token that the other node
         // rejected.
         ClientError::Problem(problem)

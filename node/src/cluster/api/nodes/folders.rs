@@ -58,7 +58,7 @@ pub(crate) fn new_folders(job: &Description, before: Option<&Description>) -> Ve
 }
 
 /// Refuses an app if a node on which it may run does not find a file that another one has written
-/// to one of these folders. Nodes that do not answer, or run an earlier version, are left out.
+/// to one of these folders. Nodes that do not answer are left out.
 pub(crate) async fn probe_folders(
     api: &Api,
     spec: &AppSpec,

@@ -437,7 +437,7 @@ pub(crate) fn description() -> Description {
         engine: String::new(),
         text: String::new(),
         dot: String::new(),
-        graph: None,
+        graph: Graph::default(),
         states: BTreeMap::new(),
         problems: Vec::new(),
         fleeting: Vec::new(),
@@ -459,7 +459,7 @@ pub(crate) fn keep_job(api: &Api, binary: Digest, arguments: &[&str], operators:
     };
     let operators = operators.iter().map(|(uid, tasks)| processor(Kind::Operator, uid, *tasks));
     let processors = [processor(Kind::Source, "lines", 1)].into_iter().chain(operators).collect();
-    let graph = Some(Graph { processors, ..Graph::default() });
+    let graph = Graph { processors, ..Graph::default() };
     let arguments: Vec<String> = arguments.iter().map(|it| (*it).to_owned()).collect();
     let description = Description { arguments: arguments.clone(), graph, ..description() };
     api.describer().keep((binary, arguments), Arc::new(description));

@@ -3,7 +3,6 @@
 mod activity;
 pub(crate) mod answering;
 pub(crate) mod double;
-mod earlier;
 mod forwarding;
 mod incidents;
 mod jobs;

@@ -165,7 +165,7 @@ pub(super) fn rows(apps: &[AppSummary]) -> Lines {
         vec![
             app.app.to_string(),
             app.name.clone(),
-            app.shown_state(),
+            app.condition.clone(),
             count(app.committed),
             format!("{}/{}", app.executors_running, app.executors),
             app.restarts.to_string(),
@@ -185,14 +185,13 @@ pub(super) async fn show(client: &Client, what: &App, mut out: Output<'_>) -> Cl
     // The job's binary says where its output is. Without it, the rest is shown.
     let dag =
         if out.json { None } else { client.get::<Dag>(&(path(&what.app) + "/dag")).await.ok() };
-    // Nodes of earlier versions do not have this.
     let view = path(&what.app) + "/view";
     let view = if out.json { None } else { client.get::<AppView>(&view).await.ok() };
     let stale = staleness(client, out.json);
     let nodes = if out.json { None } else { client.get("/api/v1/nodes").await.ok() };
     let nodes: Vec<NodeEntry> = nodes.unwrap_or_default();
     let has_range = !out.json && JobArguments::parse(&detail.spec.arguments).range().is_some();
-    let scaled = if has_range { autoscaling::status(client).await.ok() } else { None };
+    let scaled = if has_range { client.get("/api/v1/autoscaling").await.ok() } else { None };
     out.show(&detail, || {
         stale
             + &text(
@@ -214,7 +213,7 @@ fn text(
 ) -> Lines {
     let AppDetail { summary, spec, .. } = detail;
     let mut text =
-        Lines::from(format!("app {} `{}` is {}", summary.app, summary.name, summary.shown_state()));
+        Lines::from(format!("app {} `{}` is {}", summary.app, summary.name, summary.condition));
     let mut line = |name: &str, value: String| {
         if !value.is_empty() {
             text.push(format_args!("{name:<12} {value}"));

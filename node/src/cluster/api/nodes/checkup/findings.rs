@@ -13,21 +13,8 @@ const AUTHORITY_DAYS_MIN: f64 = 60.0;
 /// Maximum number of nodes that a sentence names.
 const NAMED_MAX: usize = 5;
 
-/// Why a node has given no check-up.
-#[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum Silence {
-    #[error("it runs an earlier version of Gear, which makes no check-up")]
-    EarlierVersion,
-    #[error("{0}")]
-    Down(String),
-}
-
 /// All findings, errors first. `no_leader` says why no leader of the masters has answered.
-pub(super) fn all(
-    nodes: &[CheckedNode],
-    silences: &[(String, Silence)],
-    no_leader: Option<String>,
-) -> Vec<Finding> {
+pub(super) fn all(nodes: &[CheckedNode], no_leader: Option<String>) -> Vec<Finding> {
     let checkups: Vec<&NodeCheckup> = nodes.iter().filter_map(|it| it.checkup.as_ref()).collect();
     let mut found = Vec::new();
     found.extend(no_leader.map(|reason| {
@@ -36,8 +23,7 @@ pub(super) fn all(
         error(Vec::new(), reason, advice)
     }));
     for node in nodes {
-        let silence = silences.iter().find(|(it, _)| *it == node.node).map(|(_, it)| it);
-        found.extend(ways_to(node, silence, &checkups));
+        found.extend(ways_to(node, &checkups));
     }
     found.extend(stores(&checkups));
     for checkup in &checkups {
@@ -68,7 +54,7 @@ pub(crate) fn listed<'a>(addresses: impl IntoIterator<Item = &'a String>) -> Str
 }
 
 /// What keeps other nodes from this one.
-fn ways_to(to: &CheckedNode, silence: Option<&Silence>, all: &[&NodeCheckup]) -> Vec<Finding> {
+fn ways_to(to: &CheckedNode, all: &[&NodeCheckup]) -> Vec<Finding> {
     let views: Vec<(&String, &PeerCheckup)> = all
         .iter()
         .filter_map(|it| Some((&it.address, it.peers.iter().find(|peer| peer.node == to.node)?)))
@@ -80,7 +66,7 @@ fn ways_to(to: &CheckedNode, silence: Option<&Silence>, all: &[&NodeCheckup]) ->
                       remove it with `gear-node forget`";
         error(nodes(), format!("{host} does not answer: {reason}"), advice)
     };
-    if let Some(Silence::Down(reason)) = silence
+    if let Some(reason) = &to.error
         && views.iter().all(|(_, peer)| is_gone(peer))
     {
         return vec![silent(reason)];
@@ -119,12 +105,8 @@ fn ways_to(to: &CheckedNode, silence: Option<&Silence>, all: &[&NodeCheckup]) ->
         let advice = "let UDP through at the port of --listen, and give all nodes one cluster key";
         found.push(error(nodes(), format!("{deaf} cannot hear the gossip of {host}"), advice));
     }
-    match silence {
-        Some(Silence::Down(reason)) if found.is_empty() => found.push(silent(reason)),
-        Some(it @ Silence::EarlierVersion) => {
-            found.push(warning(nodes(), format!("{host} was not checked: {it}"), "upgrade it"));
-        }
-        _ => {}
+    if let Some(reason) = to.error.as_ref().filter(|_| found.is_empty()) {
+        found.push(silent(reason));
     }
     found
 }
@@ -239,28 +221,29 @@ mod tests {
     }
 
     /// The findings if the others see the third node like this.
-    fn seen(change: fn(&mut PeerCheckup), silence: Option<Silence>) -> Vec<Finding> {
+    fn seen(change: fn(&mut PeerCheckup), silence: Option<String>) -> Vec<Finding> {
         let mut nodes = cluster();
         nodes[..2]
             .iter_mut()
             .flat_map(|it| &mut it.checkup)
             .for_each(|it| change(&mut it.peers[1]));
         nodes[2].checkup.take_if(|_| silence.is_some());
-        all(&nodes, &Vec::from_iter(silence.map(|it| ("3".to_owned(), it))), None)
+        nodes[2].error = silence;
+        all(&nodes, None)
     }
 
     /// The only finding if the third node has found this.
     fn found(change: fn(&mut NodeCheckup)) -> (Severity, String) {
         let mut nodes = cluster();
         change(nodes[2].checkup.as_mut().expect("it has one"));
-        let [finding] = all(&nodes, &[], None).try_into().expect("one thing is wrong");
+        let [finding] = all(&nodes, None).try_into().expect("one thing is wrong");
         assert!(finding.nodes.contains(&"3".to_owned()), "{finding:?}");
         (finding.severity, finding.what)
     }
 
     #[test]
     fn a_cluster_that_is_well_has_no_finding() {
-        assert_eq!(all(&cluster(), &[], None), []);
+        assert_eq!(all(&cluster(), None), []);
     }
 
     #[test]
@@ -277,7 +260,7 @@ mod tests {
 
     #[test]
     fn a_silent_node_is_called_down_only_if_nothing_of_it_answers() {
-        let down = || Some(Silence::Down("refused".into()));
+        let down = || Some("refused".into());
         let gone = |it: &mut PeerCheckup| {
             (it.node_port.error, it.rest.error) = (Some("no".into()), Some("no".into()));
         };
@@ -288,8 +271,6 @@ mod tests {
         };
         let [finding] = seen(small, down()).try_into().expect("one thing is wrong");
         assert!(finding.what.contains("cannot receive large packets from gear-3:7400"));
-        let [finding] = seen(|_| (), Some(Silence::EarlierVersion)).try_into().expect("it is old");
-        assert_eq!(finding.severity, Severity::Warning);
     }
 
     #[test]

@@ -10,7 +10,6 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::is_earlier_version;
 use crate::cluster::api::{Api, KnownNode};
 use crate::cluster::client::{Client, ClientError};
 use crate::cluster::security::{hex, random};
@@ -115,7 +114,7 @@ async fn test_peer(api: &Api, peer: &KnownNode) -> PeerCheckup {
     let client = api.others().peers().client(&peer.http);
     let over_rest = async {
         let (rest, offset) = attempt(&peer.http, PEER_TIME_MAX, clock_offset(&client)).await;
-        let Some(offset) = offset.flatten() else { return (rest, None, None) };
+        let Some(offset) = offset else { return (rest, None, None) };
         let large = async { client.get::<Echo>("/api/v1/checkup/echo?large=true").await };
         let large = async { large.await.map_err(reason) };
         (rest, Some(offset), Some(attempt(&peer.http, PEER_TIME_MAX, large).await.0))
@@ -135,22 +134,17 @@ async fn test_peer(api: &Api, peer: &KnownNode) -> PeerCheckup {
     }
 }
 
-/// How far the clock of a peer is ahead; none if it runs an earlier version of Gear. The error is
-/// at most half the round trip, so the faster of two counts: the first may have to connect.
-async fn clock_offset(client: &Client) -> Result<Option<f64>, String> {
-    let mut best: Option<(Duration, f64)> = None;
-    for _ in 0..2 {
+/// How far the clock of a peer is ahead. The error is at most half the round trip, so the faster
+/// of two counts: the first may have to connect.
+async fn clock_offset(client: &Client) -> Result<f64, String> {
+    let measure = async || {
         let (sent, began) = (since_epoch(SystemTime::now()), Instant::now());
-        let echo = match client.get::<Echo>("/api/v1/checkup/echo").await {
-            Err(error) if is_earlier_version(&error) => return Ok(None),
-            answer => answer.map_err(reason)?,
-        };
+        let echo = client.get::<Echo>("/api/v1/checkup/echo").await.map_err(reason)?;
         let took = began.elapsed();
-        if best.is_none_or(|(fastest, _)| took < fastest) {
-            best = Some((took, echo.time - sent - took.as_secs_f64() / 2.0));
-        }
-    }
-    Ok(best.map(|(_, offset)| offset))
+        Ok::<_, String>((took, echo.time - sent - took.as_secs_f64() / 2.0))
+    };
+    let (first, second) = (measure().await?, measure().await?);
+    Ok(if second.0 < first.0 { second.1 } else { first.1 })
 }
 
 /// Why a request to another node has failed, without its address.

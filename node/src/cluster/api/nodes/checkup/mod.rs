@@ -10,7 +10,6 @@ use std::time::{Duration, Instant, SystemTime};
 use axum::Json;
 use axum::extract::State;
 use futures_util::StreamExt as _;
-use gear_core::compat::ReasonKind;
 use gear_core::control::ClusterStatus;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
@@ -18,14 +17,12 @@ use tokio::time::timeout;
 use super::cluster::TAG;
 use crate::cluster::api::Api;
 use crate::cluster::api::http::extract::Params;
-use crate::cluster::client::ClientError;
 use crate::cluster::types::errors::Problem;
 use crate::cluster::types::{
     CheckedNode, ClusterCheckup, Echo, EchoQuery, NodeCheckup, NodeEntry, has_left, node_number,
     node_text,
 };
 use crate::dashboard::activity::since_epoch;
-use findings::Silence;
 pub(super) use findings::listed;
 
 /// A check-up is repeated only if it is older than this, however many clients ask.
@@ -81,15 +78,13 @@ pub(crate) async fn cluster(State(api): State<Api>) -> Json<ClusterCheckup> {
         Ok(status) => NodeEntry::all(&known, status),
         Err(_) => known.iter().map(NodeEntry::of_gossip).collect(),
     };
-    let mut silences = Vec::new();
     let mut nodes = Vec::new();
     for NodeEntry { node, listen: address, version, .. } in
         entries.into_iter().filter(|it| !it.has_left())
     {
-        let unknown = || Err(Silence::Down("its gossip has not arrived".into()));
+        let unknown = || Err("its gossip has not arrived".into());
         let answer = answers.remove(&node).unwrap_or_else(unknown);
-        let error = answer.as_ref().err().map(ToString::to_string);
-        silences.extend(answer.as_ref().err().map(|it| (node.clone(), it.clone())));
+        let error = answer.as_ref().err().cloned();
         let mut checkup = answer.ok();
         if let Some(checkup) = &mut checkup {
             // Gossip still names a node for an hour after the masters have forgotten it.
@@ -98,7 +93,7 @@ pub(crate) async fn cluster(State(api): State<Api>) -> Json<ClusterCheckup> {
         nodes.push(CheckedNode { node, address, version, checkup, error });
     }
     nodes.sort_by(|one, other| one.address.cmp(&other.address));
-    let findings = findings::all(&nodes, &silences, status.err());
+    let findings = findings::all(&nodes, status.err());
     Json(ClusterCheckup { nodes, findings })
 }
 
@@ -116,22 +111,16 @@ async fn masters(api: &Api) -> Result<ClusterStatus, String> {
     }
 }
 
-async fn ask(api: &Api, node: &str, http: String) -> Result<NodeCheckup, Silence> {
+async fn ask(api: &Api, node: &str, http: String) -> Result<NodeCheckup, String> {
     if node == node_text(api.backend().here().node) {
         return Ok(own(api).await);
     }
     let client = api.others().peers().client(&http).within(NODE_TIME_MAX);
     match client.get::<NodeCheckup>("/api/v1/checkup/node").await {
         Ok(checkup) if checkup.node == node => Ok(checkup),
-        Ok(_) => Err(Silence::Down("another node has its address now".into())),
-        Err(error) if is_earlier_version(&error) => Err(Silence::EarlierVersion),
-        Err(error) => Err(Silence::Down(measure::reason(error))),
+        Ok(_) => Err("another node has its address now".into()),
+        Err(error) => Err(measure::reason(error)),
     }
-}
-
-fn is_earlier_version(error: &ClientError) -> bool {
-    let ClientError::Problem(problem) = error else { return false };
-    ReasonKind::of(&problem.detail) == ReasonKind::NoEndpoint
 }
 
 /// Tests the ways from this node to the others and to the checkpoint store.

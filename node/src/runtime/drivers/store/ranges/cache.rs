@@ -82,7 +82,7 @@ impl Cache {
     /// Reads from the copies what they have, and the rest from the store.
     pub(super) async fn read(self: &Arc<Self>, read: Ranges) -> StoreReply {
         let Some((folder, files)) = &self.disk else {
-            self.warn_once("this node is of an earlier version of Gear, and has no cache folder");
+            self.warn_once("the node has given this process no cache folder");
             return remote::read(&*self.store, read).await;
         };
         if read.is_uncached {
