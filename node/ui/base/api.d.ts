@@ -34,16 +34,16 @@ export type AppFailure = {
 export type AppHistory = {
   at: number[];
   blocked_most: (number | null)[];
-  busy_most?: (number | null)[];
+  busy_most: (number | null)[];
   bytes_in_per_second: (number | null)[];
   clock_lag_seconds: (number | null)[];
-  executors?: (number | null)[];
+  executors: (number | null)[];
   latency_p99_seconds: (number | null)[];
   processor: string | null;
   queue_bytes: (number | null)[];
   records_in_per_second: (number | null)[];
   records_out_per_second: (number | null)[];
-  rescaled?: Rescaled[];
+  rescaled: Rescaled[];
   state_bytes: (number | null)[];
 };
 export type AppLive = {
@@ -76,7 +76,7 @@ export type AppSummary = {
   by: string | null;
   clock_lag_seconds: number | null;
   committed: number;
-  condition?: string;
+  condition: string;
   ended_at: number | null;
   epoch_age_seconds: number | null;
   executors: number;
@@ -131,7 +131,7 @@ export type Audit = {
 export type AutoscaledApp = {
   app: number;
   decisions: ScalingDecision[];
-  held?: boolean;
+  held: boolean;
   max: number;
   min: number;
   wanted: number;
@@ -159,7 +159,7 @@ export type CheckedNode = {
 };
 export type ClockHolder = {
   event_time_us: number | null;
-  idle_partitions?: number;
+  idle_partitions: number;
   partition: string | null;
   processor: string;
   since_seconds: number | null;
@@ -193,8 +193,8 @@ export type ConnectorInfo = {
 };
 export type Dag = {
   dot: string;
-  edges?: EdgeInfo[];
-  output?: Record<string, string>;
+  edges: EdgeInfo[];
+  output: Record<string, string>;
   processors: ProcessorInfo[];
   text: string;
 };
@@ -257,7 +257,7 @@ export type Incident = {
   by: string | null;
   kind: IncidentKind;
   node: string;
-  planned?: boolean;
+  planned: boolean;
   process: string | null;
   text: string;
 };
@@ -354,7 +354,7 @@ export type OpenEpoch = {
   age_seconds: number;
   epoch: number;
   waiting: string[];
-  waiting_tasks?: number;
+  waiting_tasks: number;
 };
 export type OpenWindow = {
   end_us: number;
@@ -417,7 +417,7 @@ export type ProcessorInfo = {
   id: number;
   kind: string;
   name: string;
-  operators?: string[];
+  operators: string[];
   parallelism: number;
 };
 export type ProcessorView = {
@@ -459,7 +459,7 @@ export type QuarantineDropped = {
 };
 export type QuarantineGroup = {
   error: string;
-  id?: string;
+  id: string;
   operator: string;
   records: number;
 };
@@ -473,7 +473,7 @@ export type QuarantineReplayed = {
 };
 export type QuarantineSummary = {
   cut: boolean;
-  groups?: QuarantineGroup[];
+  groups: QuarantineGroup[];
   objects: QuarantinedObject[];
   records: number;
 };
@@ -520,7 +520,7 @@ export type SavedState = {
 };
 export type SavepointInfo = {
   bytes: number;
-  complete?: boolean;
+  complete: boolean;
   from: string;
   name: string;
   objects: number;
@@ -570,12 +570,12 @@ export type Submitted = {
   output?: Record<string, string>;
 };
 export type TaskInfo = {
-  attempt?: string;
+  attempt: string;
   blocked_seconds: number;
   busy_seconds: number | null;
   bytes_in: number;
   bytes_out: number;
-  connector?: ConnectorInfo[];
+  connector: ConnectorInfo[];
   credit_bytes: number | null;
   ended: boolean;
   epoch: number;
@@ -593,7 +593,7 @@ export type TaskInfo = {
   records_out: number;
   snapshot_bytes: number;
   snapshot_seconds: number;
-  state?: string;
+  state: string;
   state_bytes: number;
   task: string;
   watermark_us: number | null;

@@ -20,7 +20,7 @@ export class Poll {
     this.problem = null;
     /** When the next answer must have come, in milliseconds. */
     this.due = Infinity;
-    /** True if the node is of an earlier version, which does not know this. */
+    /** True if the server lacks this endpoint, as a job in one process lacks some. */
     this.isUnknown = false;
     this.cancel = new AbortController();
     /** @type {ReturnType<typeof setTimeout> | undefined} */

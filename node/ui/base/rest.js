@@ -66,7 +66,7 @@ export function problemOf(error) {
 }
 
 /**
- * True if a node has answered that it does not know the endpoint: it is of an earlier version.
+ * True if the server does not know the endpoint: a job in one process has only some of them.
  * @param {Problem} problem
  */
 export function isUnknownEndpoint({ code, message }) {

@@ -1,5 +1,5 @@
-// The answers that the pages read. `api.d.ts` has those of a node of this version. Here is what is
-// different for the pages, because they also read the answers of earlier versions and of jobs.
+// The answers that the pages read. `api.d.ts` has those of a node. Here is what is different for the
+// pages, because they also read the answers of jobs in one process.
 
 import type * as api from "./api.js";
 

@@ -4,7 +4,7 @@ import { bytes, count, percent, rate, several } from "../base/format.js";
 import { clip, visible } from "../base/text.js";
 import { SHAPES, WORDS } from "../parts/signs.js";
 
-/** @typedef {import("./dot.js").Edge} Edge */
+/** @typedef {import("./topology.js").Edge} Edge */
 /** @typedef {import("./explain.js").State} State */
 /** @typedef {import("./fold.js").Group} Group */
 /**

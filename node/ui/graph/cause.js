@@ -1,7 +1,7 @@
 /** Finds the processor that slows an app down. */
 
 /** @typedef {import("../base/types.js").ProcessorView} ProcessorView */
-/** @typedef {import("./dot.js").Edge} Edge */
+/** @typedef {import("./topology.js").Edge} Edge */
 /** @typedef {import("./explain.js").State} State */
 
 /** A processor that is blocked for a smaller share of the time is not held back. */

@@ -4,8 +4,8 @@ import { several } from "../base/format.js";
 
 /** @typedef {import("./boxes.js").Box} Box */
 /** @typedef {import("./boxes.js").Stream} Stream */
-/** @typedef {import("./dot.js").Graph} Graph */
-/** @typedef {import("./dot.js").Processor} Processor */
+/** @typedef {import("./topology.js").Graph} Graph */
+/** @typedef {import("./topology.js").Processor} Processor */
 /**
  * `names` has the name of a processor, or those of the two ends of a stream.
  * @typedef {{names: string[], status: string}} Change

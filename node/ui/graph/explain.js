@@ -93,10 +93,9 @@ export function explain(view, judged) {
  * sources that are held back read only what their readers accept.
  * @param {ProcessorView} of
  */
-function skewOf({ kind, skew, lasting_skew: lasting, blocked_most: blocked }) {
+function skewOf({ kind, lasting_skew: lasting, blocked_most: blocked }) {
   if (kind === "source" && (blocked ?? 0) >= BLOCKED_MIN) return 0;
-  // A node of an earlier version knows only the last seconds.
-  return (lasting === undefined ? skew : lasting) ?? 0;
+  return lasting ?? 0;
 }
 
 /** @param {AppView} view @returns {Sentence[]} */

@@ -1,8 +1,5 @@
 /** What the tasks of a processor did lately, from the counters of several looks at an app. */
 
-/** @typedef {import("../base/types.js").AppLive} AppLive */
-/** @typedef {import("../base/types.js").AppView} AppView */
-/** @typedef {import("../base/types.js").ProcessorInfo} ProcessorInfo */
 /** @typedef {import("../base/types.js").ProcessorView} ProcessorView */
 /** @typedef {import("../base/types.js").TaskInfo} TaskInfo */
 /**
@@ -28,8 +25,6 @@ const SPAN_MIN_MS = 1_500;
 export const PAUSE_MAX_MS = 30_000;
 /** Looks that are kept at most. */
 const LOOKS_MAX = 32;
-/** Skew is noise below this number of records a second. */
-const SKEW_RATE_MIN = 10;
 const UNKNOWN = { in: null, out: null, bytes_in: null, bytes_out: null, blocked: null, busy: null };
 
 /** Keeps the last looks at the tasks of an app, and derives rates from them. */
@@ -141,78 +136,5 @@ export function sum(of) {
     watermark_us: null,
     latency_p50_seconds: null,
     latency_p99_seconds: greatest(of.map((it) => it.latency_p99_seconds)),
-  };
-}
-
-/**
- * The view of an app on a node that only reports all of its tasks.
- * @param {AppLive} live @param {Looks} looks @param {number} at milliseconds
- * @returns {AppView}
- */
-export function viewOf(live, looks, at) {
-  const stopped = live.regions.filter((it) => it.state !== "running");
-  const states = new Map(stopped.flatMap((it) => it.tasks.map((task) => [task, it.state])));
-  /** @type {Map<string, TaskInfo[]>} */
-  const groups = new Map(live.processors.map((it) => [it.name, []]));
-  for (const task of live.tasks) groups.get(task.processor)?.push(task);
-  const processors = live.processors.map((it) =>
-    together(it, groups.get(it.name) ?? [], states, looks),
-  );
-  const sources = processors.filter((it) => it.kind === "source");
-  return {
-    ...live,
-    at: at / 1000,
-    records_per_second: total(sources.map((it) => it.records_in_per_second)),
-    regions: stopped.map((it) => ({ ...it, tasks: it.tasks.length })),
-    processors,
-  };
-}
-
-/**
- * @param {ProcessorInfo} processor @param {TaskInfo[]} tasks @param {Map<string, string>} states
- * @param {Looks} looks
- * @returns {ProcessorView}
- */
-function together({ id, name, kind, parallelism }, tasks, states, looks) {
-  const rates = tasks.map((it) => looks.of(it.task));
-  /** @type {(of: (it: TaskInfo) => number) => number} */
-  const most = (of) => tasks.reduce((all, it) => Math.max(all, of(it)), 0);
-  /** @type {(of: (it: TaskInfo) => number) => number} */
-  const add = (of) => tasks.reduce((all, it) => all + of(it), 0);
-  const read = total(rates.map((it) => it.in));
-  const shares = rates.map((it) => it.blocked).filter((it) => it !== null);
-  const blocked_most = greatest(shares);
-  const busiest = rates.reduce((all, it) => Math.max(all, it.in ?? 0), 0);
-  const even = (read ?? 0) / Math.max(1, tasks.length);
-  const clocks = tasks.map((it) => it.watermark_us).filter((it) => it !== null);
-  return {
-    id,
-    name,
-    kind,
-    parallelism,
-    tasks: tasks.length,
-    ended: tasks.filter((it) => it.ended).length,
-    down: tasks.filter((it) => states.get(it.task) === "down").length,
-    deploying: tasks.filter((it) => states.get(it.task) === "deploying").length,
-    records_in_per_second: read,
-    records_out_per_second: total(rates.map((it) => it.out)),
-    bytes_in_per_second: total(rates.map((it) => it.bytes_in)),
-    bytes_out_per_second: total(rates.map((it) => it.bytes_out)),
-    blocked: shares.length > 0 ? (total(shares) ?? 0) / shares.length : null,
-    blocked_most,
-    blocked_task: blocked_most
-      ? (tasks[rates.findIndex((it) => it.blocked === blocked_most)]?.index ?? null)
-      : null,
-    skew: tasks.length > 1 && busiest >= SKEW_RATE_MIN ? busiest / even : null,
-    queue_bytes: add((it) => it.queue_bytes),
-    queue_most_bytes: most((it) => it.queue_bytes),
-    state_bytes: add((it) => it.state_bytes),
-    output_age_seconds: most((it) => it.output_age_seconds),
-    quarantined: add((it) => it.quarantined),
-    late: add((it) => it.late),
-    watermark_us:
-      clocks.length > 0 ? clocks.reduce((least, it) => Math.min(least, it), Infinity) : null,
-    latency_p50_seconds: null,
-    latency_p99_seconds: greatest(tasks.map((it) => it.latency_p99_seconds ?? null)),
   };
 }

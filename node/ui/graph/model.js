@@ -6,7 +6,7 @@ import { explain } from "./explain.js";
 
 /** @typedef {import("../base/types.js").AppView} AppView */
 /** @typedef {import("./boxes.js").Row} Row */
-/** @typedef {import("./dot.js").Edge} Edge */
+/** @typedef {import("./topology.js").Edge} Edge */
 /** @typedef {import("./explain.js").State} State */
 /**
  * `holders` says for each processor that is held back which one does it.
@@ -15,7 +15,7 @@ import { explain } from "./explain.js";
  */
 
 /**
- * @param {import("./dot.js").Graph} graph @param {AppView | null} view
+ * @param {import("./topology.js").Graph} graph @param {AppView | null} view
  * @param {State | null} idle the state of all processors while no app master reports
  * @returns {Model}
  */

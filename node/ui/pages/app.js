@@ -158,8 +158,7 @@ export function app(name) {
 }
 
 /**
- * The state of an app. The report of its app master can be newer than the list of apps, and a node
- * of an earlier version calls an app running if its processes are.
+ * The state of an app. The report of its app master can be newer than the list of apps.
  * @param {import("../base/types.js").AppSummary} summary @param {Watch} watch
  */
 function condition(summary, { view, isLive }) {

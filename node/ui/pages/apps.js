@@ -18,7 +18,7 @@ const SEARCHED_MAX = 1000;
 const ORDER = [...OF_APP.keys()];
 
 /**
- * What the app masters report; a node of an earlier version does not send it.
+ * What the app masters report.
  * @type {import("../parts/table.js").Column<import("../base/types.js").AppSummary>[]}
  */
 export const FIGURES = [

@@ -1,7 +1,7 @@
 /** Questions before a running app changes, with what the cluster foresees. */
 
 import { bytes, several } from "../base/format.js";
-import { EPOCH_MS, changeKey, isUnknownEndpoint, problemOf, send } from "../base/rest.js";
+import { EPOCH_MS, changeKey, send } from "../base/rest.js";
 import { link, openApp, place } from "../base/route.js";
 import { noteRefusal, redraw } from "../base/store.js";
 import { sentence } from "../base/text.js";
@@ -10,7 +10,7 @@ import { ask } from "../parts/dialog.js";
 import { Difference } from "./difference.js";
 
 /** @typedef {import("../base/types.js").ChangePreview} ChangePreview */
-/** @typedef {import("../graph/dot.js").Graph} Graph */
+/** @typedef {import("../graph/topology.js").Graph} Graph */
 
 export const EFFECT =
   "The app stops after one last epoch, and continues from there under a new number: each record " +
@@ -57,9 +57,7 @@ export class Preview {
       this.problem = "";
     } catch (error) {
       if (turn !== this.asked) return;
-      const problem = problemOf(error);
-      // A node of an earlier version foresees nothing, and refuses what is wrong.
-      this.problem = isUnknownEndpoint(problem) ? "" : noteRefusal(problem).message;
+      this.problem = noteRefusal(error).message;
     }
     redraw();
   }

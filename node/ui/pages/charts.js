@@ -108,10 +108,9 @@ export class Charts {
       this.lineage?.close();
       this.lineage = new Lineage(app, query);
     }
-    const { isUnknown, problem } = this.poll;
+    const { problem } = this.poll;
     const joined = this.poll.answer && this.lineage.before(this.poll.answer);
     const answer = joined && this.withDecisions(joined, watch.autoscaling?.decisions);
-    if (isUnknown) return processor === null ? this.sinceOpened(watch) : null;
     if (!answer) return problem ? h("p", { class: "quiet" }, sentence(problem.message)) : null;
     const asked = this.hasSpans ? place().query.get("span") : null;
     const span = SPANS.find((it) => it.id === asked) ?? SPANS[1];
@@ -199,27 +198,5 @@ export class Charts {
   point(at) {
     this.cursor = at;
     redraw();
-  }
-
-  /**
-   * What the page has seen itself, on a node without a history.
-   * @param {import("./watch.js").Watch} watch
-   */
-  sinceOpened({ points }) {
-    if (points.length < 3) return null;
-    return h(
-      "div",
-      { class: "charts" },
-      line({
-        title: "Records read, since this page was opened",
-        points: points.map(({ at, value }) => ({ at: at / 1000, value })),
-        from: points[0].at / 1000,
-        to: points[points.length - 1].at / 1000,
-        utc: store.utc,
-        format: rate,
-        cursor: this.cursor,
-        point: (at) => this.point(at),
-      }),
-    );
   }
 }

@@ -4,11 +4,11 @@ import { several } from "../base/format.js";
 import { named } from "../base/text.js";
 import { h } from "../base/view.js";
 import { compare } from "../graph/diff.js";
-import { graphOf } from "../graph/dot.js";
+import { graphOf } from "../graph/topology.js";
 import { Picture } from "../graph/picture.js";
 
 /** @typedef {import("../base/types.js").Dag} Dag */
-/** @typedef {import("../graph/dot.js").Graph} Graph */
+/** @typedef {import("../graph/topology.js").Graph} Graph */
 
 /** Changes that are listed at first; a click shows the others. */
 const CHANGES_MAX = 20;

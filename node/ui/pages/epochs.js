@@ -2,7 +2,7 @@
 
 import { hasEnded } from "../base/apps.js";
 import { bytes, exact, seconds, several } from "../base/format.js";
-import { get, isUnknownEndpoint, problemOf, send } from "../base/rest.js";
+import { get, send } from "../base/rest.js";
 import { link } from "../base/route.js";
 import { noteRefusal, redraw, store } from "../base/store.js";
 import { named, sentence } from "../base/text.js";
@@ -119,18 +119,8 @@ export class Epochs {
           danger: true,
           run: async () => {
             const path = `apps/${this.app}/savepoints/${encodeURIComponent(name)}`;
-            try {
-              const response = await send("DELETE", path);
-              return String((await response.json()).done);
-            } catch (error) {
-              const problem = problemOf(error);
-              if (isUnknownEndpoint(problem)) {
-                problem.message =
-                  "This node is of an earlier version, which cannot delete savepoints: delete " +
-                  "the folder in the checkpoint store.";
-              }
-              throw problem;
-            }
+            const response = await send("DELETE", path);
+            return String((await response.json()).done);
           },
         }),
       ),

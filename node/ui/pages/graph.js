@@ -181,7 +181,7 @@ export class GraphTab {
     // With the second of the first two answers, all boxes of a large graph would be made again.
     const waits = watch.isOpening && rows.length > WHOLE_MAX && this.drawn.boxes.length === 0;
     if (!waits && (this.drawn.of.some((it, at) => it !== of[at]) || this.drawn.of.length === 0)) {
-      const held = (/** @type {import("../graph/dot.js").Edge} */ it) =>
+      const held = (/** @type {import("../graph/topology.js").Edge} */ it) =>
         holders.get(it.from) === it.to ? "held" : "";
       const lines = streams(groups, edges, held, flowsOf(edges, byId));
       this.drawn = { of, boxes: boxes(groups, byId), streams: lines };
@@ -229,7 +229,7 @@ export class GraphTab {
         app,
         operators,
         output: watch.output[row.name],
-        isRunning: watch.isLive && !watch.isOlder && !store.isJob,
+        isRunning: watch.isLive && !store.isJob,
         watch,
       });
     }

@@ -2,7 +2,7 @@
 
 import { GIVEN, keyOf, quoted, read, words, write } from "../base/arguments.js";
 import { bytes, percent } from "../base/format.js";
-import { hex, isUnknownEndpoint, problemOf, Problem, send, sendFile } from "../base/rest.js";
+import { hex, problemOf, Problem, send, sendFile } from "../base/rest.js";
 import { may, noteRefusal, redraw } from "../base/store.js";
 import { clip, named, sentence, visible } from "../base/text.js";
 import { h } from "../base/view.js";
@@ -10,7 +10,7 @@ import { Difference } from "./difference.js";
 
 /** @typedef {import("../base/types.js").JobDescription} JobDescription */
 /** @typedef {import("../base/types.js").JobOption} JobOption */
-/** @typedef {import("../graph/dot.js").Graph} Graph */
+/** @typedef {import("../graph/topology.js").Graph} Graph */
 
 /** Time after the last key until the job is asked for its graph again. */
 const TYPING_MS = 600;
@@ -47,7 +47,7 @@ export class Job {
     this.problem = "";
     /** @type {JobDescription | null} */
     this.description = null;
-    /** The arguments as one line, for those who prefer it and for jobs of earlier versions. */
+    /** The arguments as one line, for those who prefer it and if no option is known. */
     this.line = "";
     this.isLine = false;
     this.isTyped = false;
@@ -207,9 +207,7 @@ export class Job {
       }
     } catch (error) {
       if (turn !== this.asked) return;
-      const problem = problemOf(error);
-      // The job can be submitted all the same.
-      if (!isUnknownEndpoint(problem)) this.problem = noteRefusal(problem).message;
+      this.problem = noteRefusal(error).message;
     }
     redraw();
   }

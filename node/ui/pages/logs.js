@@ -2,7 +2,7 @@
 
 import { quoted } from "../base/arguments.js";
 import { addressOf } from "../base/names.js";
-import { get, problemOf } from "../base/rest.js";
+import { get } from "../base/rest.js";
 import { keep, place } from "../base/route.js";
 import { may, noteRefusal, redraw, store } from "../base/store.js";
 import { named, save, sentence, visible, withoutTerminalCodes } from "../base/text.js";
@@ -42,7 +42,6 @@ export class Logs {
     this.process = "";
     /** Counts the looks at a log that is followed. */
     this.looks = 0;
-    this.isOlder = false;
     this.closed = false;
     /** What shows the lines. @type {Element | null} */
     this.lines = null;
@@ -67,13 +66,8 @@ export class Logs {
     try {
       if (!document.hidden || !this.logs) {
         this.looks += 1;
-        const isWhole = !this.follows || this.isOlder || this.looks % ALL_EVERY === 0;
-        await this.ask(app, isWhole ? "" : this.process).catch((error) => {
-          // A node of an earlier version has only all logs together.
-          this.isOlder = problemOf(error).code === "bad_request";
-          if (!this.isOlder) throw error;
-          return this.ask(app, "");
-        });
+        const isWhole = !this.follows || this.looks % ALL_EVERY === 0;
+        await this.ask(app, isWhole ? "" : this.process);
         this.at = Date.now();
         this.problem = "";
       }

@@ -140,10 +140,7 @@ export class Metrics {
       ];
     }
     this.poll ??= new Poll(`apps/${app}/metrics`, EVERY_MS);
-    const { answer, problem, isUnknown } = this.poll;
-    if (isUnknown) {
-      return h("p", { class: "quiet" }, "This node is of an earlier version, without this page.");
-    }
+    const { answer, problem } = this.poll;
     if (answer && answer !== this.seen) this.take(answer);
     return [
       problem ? h("p", { class: "problem", role: "alert" }, sentence(problem.message)) : null,

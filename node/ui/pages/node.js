@@ -26,8 +26,6 @@ import { nameOf } from "./processes.js";
 const EVERY_MS = 5000;
 /** @type {PlacedProcess[]} */
 const NONE = [];
-/** What counts for a node of an earlier version, which does not say what its processes use. */
-const UNKNOWN = { answer: null, problem: null, isOld: false };
 
 /** @param {{app: number | null, executor: number | null}} of */
 const keyOf = (of) => `${of.app} ${of.executor}`;
@@ -150,7 +148,7 @@ export function node(name) {
       }
       const { worker } = found;
       poll ??= new Poll(`nodes/${encodeURIComponent(found.node)}/processes`, EVERY_MS);
-      const { answer, problem, isOld } = poll.isUnknown ? UNKNOWN : poll;
+      const { answer, problem, isOld } = poll;
       const checked = checkup.of(found.node);
       return [
         h(
@@ -195,7 +193,7 @@ export function node(name) {
             )
           : null,
         h("div", { class: isOld ? "old" : "" }, table.view(rows(worker?.processes ?? NONE))),
-        poll.isUnknown ? null : asCommand("GET", poll.path, null),
+        asCommand("GET", poll.path, null),
         checked && [
           h("h2", null, "Ways to other nodes"),
           peers.view(checked.peers),

@@ -95,7 +95,6 @@ export class Output {
     if (sink === undefined) return quiet("No sink is known yet.");
     const path = `apps/${app}/output?${new URLSearchParams({ sink })}`;
     const poll = this.poll?.path === path ? this.poll : this.follow(path);
-    if (poll.isUnknown) return quiet("A node is of an earlier version, which cannot show records.");
     const names = sinks.map((value) => ({ value, text: visible(clip(value, NAME_MAX)) }));
     const rows = poll.answer?.records.map((it, key) => ({ ...it, key }));
     return [

@@ -210,7 +210,7 @@ export class Quarantine {
     return this.during(async () => {
       /** @type {import("../base/types.js").QuarantineSummary} */
       const summary = await get(`apps/${app}/quarantine`);
-      const records = summary.records > 0 && may("operator") ? await this.some(app, summary) : null;
+      const records = summary.records > 0 && may("operator") ? await this.some(app) : null;
       // The person may have chosen another operator meanwhile.
       if (turn !== this.turn) return;
       Object.assign(this, { summary, records, at: Date.now() });
@@ -218,12 +218,11 @@ export class Quarantine {
     });
   }
 
-  /** The first records. @param {number} app @param {{groups?: unknown}} summary */
-  async some(app, { groups }) {
-    // A node of an earlier version refuses the words after the question mark.
+  /** The first records. @param {number} app */
+  async some(app) {
     const query = new URLSearchParams({ limit: String(RECORDS_MAX) });
     if (this.operator) query.set("operator", this.operator);
-    const path = `apps/${app}/quarantine/records${groups ? `?${query}` : ""}`;
+    const path = `apps/${app}/quarantine/records?${query}`;
     return (await firstLines(await send("GET", path))).map(entry);
   }
 

@@ -2,7 +2,7 @@
 
 import { quoted } from "../base/arguments.js";
 import { exact } from "../base/format.js";
-import { isUnknownEndpoint, send } from "../base/rest.js";
+import { send } from "../base/rest.js";
 import { may, noteRefusal, redraw, store } from "../base/store.js";
 import { named, said, sentence } from "../base/text.js";
 import { h } from "../base/view.js";
@@ -47,10 +47,7 @@ export class State {
         text: text.slice(text.indexOf('"entries":') + 10, -1),
       };
     } catch (error) {
-      const refusal = noteRefusal(error);
-      problem = isUnknownEndpoint(refusal)
-        ? "This node is of an earlier version, which cannot show state."
-        : refusal.message;
+      problem = noteRefusal(error).message;
     }
     if (number !== this.asked) return;
     Object.assign(this, { found, problem, isBusy: false });

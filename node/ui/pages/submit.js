@@ -1,7 +1,7 @@
 /** Uploads a job's program, and starts it with arguments. */
 
 import { quoted, words } from "../base/arguments.js";
-import { changeKey, isUnknownEndpoint, problemOf, Problem, send } from "../base/rest.js";
+import { changeKey, Problem, send } from "../base/rest.js";
 import { link, place } from "../base/route.js";
 import { may, noteRefusal, redraw } from "../base/store.js";
 import { sentence } from "../base/text.js";
@@ -160,11 +160,7 @@ function form() {
       tell([`${name} is app ${app}.`, note].filter(Boolean).join(" "));
       if (isOpen()) location.hash = link(["apps", app]);
     } catch (error) {
-      const found = problemOf(error);
-      problem = isUnknownEndpoint(found)
-        ? "This node is of an earlier version: there, a browser can upload programs only over " +
-          "HTTPS, or to its own machine. Use `gear-node submit`."
-        : noteRefusal(found).message;
+      problem = noteRefusal(error).message;
       if (!isOpen()) tell(`The job was not submitted: ${problem}`, false);
     }
     isBusy = false;

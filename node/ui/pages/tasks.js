@@ -325,9 +325,7 @@ export class Tasks {
    * @param {import("./watch.js").Watch} watch @param {string | null} processor
    */
   of(watch, processor) {
-    // A node of an earlier version knows only all tasks together.
-    const isWhole = processor === null || watch.isOlder;
-    const what = isWhole ? "live" : `view?tasks=${encodeURIComponent(processor)}`;
+    const what = processor === null ? "live" : `view?tasks=${encodeURIComponent(processor)}`;
     const path = `${watch.path}/${what}`;
     if (watch.isLive) this.ask(path);
     // After the end of the app, the last answer can be about another processor.

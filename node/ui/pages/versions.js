@@ -67,7 +67,7 @@ export class Versions {
     /** @type {Poll<VersionInfo[]> | null} */
     this.poll = null;
     this.app = 0;
-    /** The present graph. @type {import("../graph/dot.js").Graph} */
+    /** The present graph. @type {import("../graph/topology.js").Graph} */
     this.graph = { processors: [], edges: [] };
     /** The form of a new version, while it is open. @type {Job | null} */
     this.job = null;
@@ -281,15 +281,7 @@ export class Versions {
     this.graph = watch.graph;
     this.app = app;
     this.poll ??= new Poll(`apps/${app}/versions`, EVERY_MS);
-    const { answer, problem, isUnknown, isOld } = this.poll;
-    if (isUnknown) {
-      return h(
-        "p",
-        { class: "reason" },
-        "This node is of an earlier version, which cannot change a running app. Stop the app " +
-          "with a savepoint, and submit the new program from there.",
-      );
-    }
+    const { answer, problem, isOld } = this.poll;
     const { current, job } = this;
     const next = answer?.find((it) => it.app > app && !hasEnded(it));
     return [
@@ -339,7 +331,7 @@ export class Versions {
     );
   }
 
-  /** @param {Job} job @param {import("../graph/dot.js").Graph} graph @param {string} name */
+  /** @param {Job} job @param {import("../graph/topology.js").Graph} graph @param {string} name */
   form(job, graph, name) {
     let given = "--";
     let isChanged = false;

@@ -2,13 +2,11 @@
 
 import { find, hasEnded } from "../base/apps.js";
 import { Poll } from "../base/poll.js";
-import { get, isUnknownEndpoint, problemOf } from "../base/rest.js";
+import { get, problemOf } from "../base/rest.js";
 import { noteRefusal, redraw, SIGNED_IN, store } from "../base/store.js";
-import { graphOf } from "../graph/dot.js";
-import { Looks, viewOf } from "../graph/figures.js";
+import { graphOf } from "../graph/topology.js";
 import { model } from "../graph/model.js";
 
-/** @typedef {import("../base/types.js").AppDetail} AppDetail */
 /** @typedef {import("../base/types.js").AppSummary} AppSummary */
 /** @typedef {import("../base/types.js").AppView} AppView */
 
@@ -24,8 +22,6 @@ const LATE_MS = 10_000;
 const OPENING_MS = 1000;
 /** An app master that has not reported for this time is silent. It usually reports each second. */
 const SILENCE_MS = 10_000;
-/** Points that the page keeps for the chart of an earlier version's node: ten minutes. */
-const POINTS_MAX = 300;
 /** With these codes a node says that an app has no app master that could report. */
 const NOT_RUNNING = new Set(["refused", "node_unreachable"]);
 const ENDED = "the app has ended";
@@ -34,9 +30,6 @@ export class Watch {
   /** @param {string} name its number or its name */
   constructor(name) {
     this.name = name;
-    /** What an earlier version's node says about the app. @type {AppDetail | null} */
-    this.detail = null;
-    this.isOlder = false;
     /** The last report of an app master, also after its end. @type {AppView | null} */
     this.view = null;
     /** Why no app master reports at the moment; empty if one does. */
@@ -49,12 +42,9 @@ export class Watch {
     this.due = Infinity;
     /** @type {import("../base/rest.js").Problem | null} */
     this.problem = null;
-    this.looks = new Looks();
     /** @type {Poll<import("../base/types.js").Autoscaling> | null} */
     this.scaling = null;
-    /** @type {{at: number, value: number | null}[]} */
-    this.points = [];
-    /** @type {import("../graph/dot.js").Graph} */
+    /** @type {import("../graph/topology.js").Graph} */
     this.graph = { processors: [], edges: [] };
     /** @type {Record<string, string>} */
     this.output = {};
@@ -99,13 +89,12 @@ export class Watch {
    * is known. A name can mean the next version from one moment to the other.
    */
   get path() {
-    const known = this.isOlder ? undefined : this.summary?.app;
-    return `apps/${known ?? encodeURIComponent(this.name)}`;
+    return `apps/${this.summary?.app ?? encodeURIComponent(this.name)}`;
   }
 
   /** The app in short; null while it is not known. @returns {AppSummary | null} */
   get summary() {
-    return this.detail?.summary ?? (store.apps && find(store.apps, this.name));
+    return store.apps && find(store.apps, this.name);
   }
 
   /** The range and the decisions of an app that scales itself. */
@@ -156,8 +145,7 @@ export class Watch {
     const began = performance.now();
     let wait = LOOK_MS;
     try {
-      if (!this.isOlder) await this.report();
-      if (this.isOlder) await this.everything();
+      await this.report();
       wait = Math.max(wait, (performance.now() - began) / BUSY_SHARE);
       this.due = Date.now() + 2 * wait + LATE_MS;
     } catch (error) {
@@ -184,23 +172,9 @@ export class Watch {
       if (!summary || summary.app === this.summary?.app) this.take(view, isOver ? ENDED : "");
     } catch (error) {
       const problem = problemOf(error);
-      if (isUnknownEndpoint(problem)) this.isOlder = true;
-      else if (NOT_RUNNING.has(problem.code)) this.take(null, isOver ? ENDED : problem.message);
+      if (NOT_RUNNING.has(problem.code)) this.take(null, isOver ? ENDED : problem.message);
       else throw problem;
     }
-  }
-
-  /** Asks a node of an earlier version, which has one answer with all tasks. */
-  async everything() {
-    /** @type {AppDetail} */
-    const detail = await get(this.path, this.cancel.signal);
-    const { live } = detail;
-    this.detail = detail;
-    const now = Date.now();
-    // Counters begin again after a roll-back, and with another app master.
-    if (live) this.looks.add(live.tasks, `${live.term} ${live.recoveries}`, now);
-    const missing = live ? "" : (detail.live_missing ?? "its app master does not answer");
-    this.take(live && viewOf(live, this.looks, now), missing);
   }
 
   /** @param {AppView | null} view @param {string} missing */
@@ -211,11 +185,8 @@ export class Watch {
     const isOther = this.described > 0 && app !== this.described;
     if (isOther) {
       this.view = null;
-      this.points = [];
       this.hasAskedLast = false;
     }
-    // Nothing is known about a pause.
-    if (this.isLate) this.points.push({ at: now - 1, value: null });
     this.problem = null;
     this.missing = missing;
     // Processors can get other numbers of tasks while the app runs.
@@ -226,11 +197,8 @@ export class Watch {
       else if (now - this.at > SILENCE_MS) this.missing = "the app has reported nothing new";
       this.view = view;
     }
-    this.points.push({ at: now, value: view?.records_per_second ?? null });
-    while (this.points.length > POINTS_MAX) this.points.shift();
     this.described = app;
-    if (app > 0 && !store.isJob && !this.isOlder)
-      this.scaling ??= new Poll("autoscaling", 2 * LOOK_MS);
+    if (app > 0 && !store.isJob) this.scaling ??= new Poll("autoscaling", 2 * LOOK_MS);
     if (isOther || isScaled || this.graph.processors.length === 0) void this.describe();
   }
 
@@ -242,7 +210,7 @@ export class Watch {
       /** @type {import("../base/types.js").Dag} */
       const dag = await get(`${this.path}/dag`, this.cancel.signal);
       this.graph = graphOf(dag);
-      this.output = dag.output ?? {};
+      this.output = dag.output;
     } catch (error) {
       if (this.cancel.signal.aborted) return;
       // The processors are known without the graph; the next look asks again.

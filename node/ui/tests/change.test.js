@@ -24,9 +24,16 @@ async function curls(page) {
   });
 }
 
-test("a job of an earlier version is uploaded once, and started with its arguments", async () => {
+/** Lets "a program" list no options, so its arguments are one line. @param {any} cluster */
+function withoutOptions(cluster) {
+  const binary = createHash("sha256").update("a program").digest("hex");
+  const description = { ...answer("JobDescription"), options: null };
+  cluster.answers[`POST binaries/${binary}/describe`] = description;
+}
+
+test("a job that lists no options is uploaded once, and started with its arguments", async () => {
   const cluster = new MadeCluster();
-  cluster.isOlder = true;
+  withoutOptions(cluster);
   cluster.answers["POST apps"] = { status: 422, problem: { detail: "error: --topic is missing" } };
   await visit({ cluster, at: "#/apps" }, async (page, { asked }) => {
     await page.getByRole("link", { name: "Submit a job" }).click();
@@ -52,7 +59,7 @@ test("a job of an earlier version is uploaded once, and started with its argumen
 
 test("an upload goes on while the person looks at other pages", async () => {
   const cluster = new MadeCluster();
-  cluster.isOlder = true;
+  withoutOptions(cluster);
   await visit({ cluster, at: "#/submit" }, async (page, { asked }) => {
     const go = await hold(page, "apps");
     await page

@@ -1,16 +1,10 @@
 /** A made cluster: its answers have the shape of those in `answers`, and its counters move. */
 
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 
-/**
- * A fresh copy of a made answer. Those in `newer` are from endpoints that not every node has.
- * @param {string} name
- */
+/** A fresh copy of a made answer. @param {string} name */
 export function answer(name) {
-  const [known, newer] = ["answers", "newer"].map(
-    (it) => new URL(`${it}/${name}.json`, import.meta.url),
-  );
-  return JSON.parse(readFileSync(existsSync(known) ? known : newer, "utf8"));
+  return JSON.parse(readFileSync(new URL(`answers/${name}.json`, import.meta.url), "utf8"));
 }
 
 /** Processors with their share of blocked time; the one after them holds them back. */
@@ -123,21 +117,19 @@ export function warehouse(tables) {
   return { processors, edges };
 }
 
-/** @param {string} text */
-const escaped = (text) =>
-  text.replace(/["\\]/g, "\\$&").replaceAll("&", "&amp;").replaceAll("\n", "\\n");
-
-/** @param {any} graph */
-export function dot({ processors, edges }) {
-  const nodes = processors.map((/** @type {any} */ it, /** @type {number} */ id) => {
-    const operators = it.operators ? `\\n${escaped(it.operators)}` : "";
-    return `  p${id} [label="${escaped(it.name)}\\n${it.kind} x${it.parallelism}${operators}"];`;
-  });
-  const lines = edges.map(
-    (/** @type {number[]} */ [from, to]) => `  p${from} -> p${to} [label="hash\\nClick"];`,
-  );
-  const head = ['digraph "app" {', "  rankdir=LR;", "  node [shape=box];"];
-  return [...head, ...nodes, ...lines, "}\n"].join("\n");
+/** The processors and edges of a made graph, as a node describes them. @param {any} graph */
+export function dag({ processors, edges }) {
+  const [like] = answer("Dag").edges;
+  return {
+    processors: processors.map((/** @type {any} */ it, /** @type {number} */ id) => ({
+      id,
+      name: it.name,
+      kind: it.kind,
+      parallelism: it.parallelism,
+      operators: it.operators?.split(" > ") ?? [it.name],
+    })),
+    edges: edges.map((/** @type {number[]} */ [from, to]) => ({ ...like, from, to })),
+  };
 }
 
 /**
@@ -325,17 +317,7 @@ function describe(body) {
       ...of.options.filter((/** @type {any} */ it) => it.runtime),
     ],
     arguments: given,
-    graph: {
-      ...of.graph,
-      processors: processors.map((it, id) => ({
-        id,
-        name: it.name,
-        kind: it.kind,
-        parallelism: it.parallelism,
-        operators: it.operators?.split(" > ") ?? [it.name],
-      })),
-      edges: edges.map(([from, to]) => ({ ...of.graph.edges[0], from, to, record: "Click" })),
-    },
+    graph: { ...of.graph, ...dag({ processors, edges }) },
   };
 }
 
@@ -395,8 +377,6 @@ export class MadeCluster {
      * which a proxy leads. @type {Record<string, any>}
      */
     this.answers = {};
-    /** True if the nodes are of an earlier version, without the endpoints of `newer`. */
-    this.isOlder = false;
     /** True for a job in one process, which serves its own pages. */
     this.isJob = false;
     /** @type {{node: string, reason: string}[]} */
@@ -477,11 +457,12 @@ export class MadeCluster {
   }
 
   /**
-   * The answer of an endpoint that not every node has; undefined if there is none.
-   * @param {string} method @param {string} path @param {URLSearchParams} query
-   * @param {string} body
+   * The answer of an endpoint; undefined if there is none.
+   * @param {string} method @param {string} path @param {URLSearchParams} [query]
+   * @param {string} [body]
+   * @returns {any}
    */
-  newer(method, path, query, body) {
+  at(method, path, query = new URLSearchParams(), body = "") {
     const [, app = "", what = ""] = /^apps\/([^/]+)\/?(.*)$/.exec(path) ?? [];
     const found = this.find(app);
     // True if its app master reports. To make a whole report takes long for a large app.
@@ -527,16 +508,6 @@ export class MadeCluster {
     if (method === "GET" && isLive && what === "view") {
       return view(this.graph(app), (Date.now() - this.began) / 1000, query.get("tasks"));
     }
-    return undefined;
-  }
-
-  /**
-   * The answer of an endpoint; undefined if there is none.
-   * @param {string} method
-   * @param {string} path
-   */
-  at(method, path) {
-    const [, app, what = ""] = /^apps\/([^/]+)\/?(.*)$/.exec(path) ?? [];
     if (method === "GET") {
       if (path === "whoami") return answer("Whoami");
       if (path === "version") return { version: "0.3.0", kind: this.isJob ? "job" : undefined };
@@ -546,8 +517,7 @@ export class MadeCluster {
       if (app && what === "") return this.detail(app) ?? undefined;
       if (what === "live") return this.detail(app)?.live ?? undefined;
       if (what === "dag")
-        return { ...answer("Dag"), dot: dot(this.graph(app)), output: { visits: "/data/visits" } };
-      if (what === "quarantine") return answer("QuarantineSummary");
+        return { ...answer("Dag"), ...dag(this.graph(app)), output: { visits: "/data/visits" } };
       if (what === "savepoints") return [answer("SavepointInfo")];
       if (what === "logs") return answer("Logs");
       return undefined;

@@ -63,7 +63,7 @@ test("a browser whose clock is wrong shows the ages that the cluster knows", asy
 
 test("an app that has ended shows its last report, and not as that of the next run", async () => {
   const cluster = new MadeCluster();
-  const last = cluster.newer("GET", "apps/12/view", new URLSearchParams(), "");
+  const last = cluster.at("GET", "apps/12/view");
   cluster.answers["GET apps/9/view"] = { ...last, records: 777 };
   await visit({ cluster, at: "#/apps/nightly-report" }, async (page, { tell }) => {
     await shows(page, "The app has ended. These figures are from shortly before.");
@@ -107,7 +107,7 @@ test("a rounded number is exact under the pointer", async () => {
 test("tasks that are down do not look as if they ran", async () => {
   const cluster = new MadeCluster();
   const query = new URLSearchParams({ tasks: "sessions" });
-  const view = cluster.newer("GET", "apps/12/view", query, "");
+  const view = cluster.at("GET", "apps/12/view", query, "");
   view.tasks[3].state = "down";
   cluster.answers["GET apps/12/view"] = view;
   await visit({ cluster, at: "#/apps/12/tasks?of=sessions" }, async (page, { tell }) => {
@@ -164,20 +164,12 @@ test("what processes use is called old while their node does not say it", async 
     await ask();
     await page.getByText(detail).waitFor({ state: "detached" });
     assert.equal(await page.locator("main .old").count(), 0);
-    // A node of an earlier version does not have these figures, which is not a problem.
-    cluster.isOlder = true;
-    const isAnswered = page.waitForResponse("**/nodes/1001/processes");
-    await page.reload();
-    await isAnswered;
-    await pause(200);
-    await shows(page, "10.0.0.1:7480");
-    assert.equal(await page.locator(".problem, main .old").count(), 0);
   });
 });
 
 test("a page with a defect says so, and the others go on", async () => {
   const cluster = new MadeCluster();
-  const view = cluster.newer("GET", "apps/12/view", new URLSearchParams(), "");
+  const view = cluster.at("GET", "apps/12/view");
   cluster.answers["GET apps/12/view"] = { ...view, processors: null };
   const visited = visit({ cluster, at: "#/apps/12" }, async (page) => {
     await shows(page, "cannot show this page");
@@ -324,7 +316,7 @@ test("a phone has room for what a broken connection says", async () => {
 
 test("tasks that have not run yet are starting, and lost ones are down", async () => {
   const cluster = new MadeCluster();
-  const view = cluster.newer("GET", "apps/12/view", new URLSearchParams(), "");
+  const view = cluster.at("GET", "apps/12/view");
   view.regions = [{ state: "down", tasks: 28, failures: 0 }];
   // Their executors have not reported yet, or do not report any more.
   for (const it of view.processors) Object.assign(it, { tasks: 0, down: it.parallelism });
@@ -373,7 +365,7 @@ test("a proxy that wants a person to sign in is not taken for a lost node", asyn
 
 test("old figures are grey, and what is not a figure stays as it is", async () => {
   const cluster = new MadeCluster();
-  const last = cluster.newer("GET", "apps/12/view", new URLSearchParams(), "");
+  const last = cluster.at("GET", "apps/12/view");
   cluster.answers["GET apps/9/view"] = last;
   await visit({ cluster }, async (page, { cut }) => {
     const colour = () => page.evaluate("getComputedStyle(document.querySelector('dd')).color");

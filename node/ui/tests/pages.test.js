@@ -70,25 +70,6 @@ test("every page is there, in a folder of a proxy too", async () => {
   }
 });
 
-test("a node of an earlier version has the same pages with less on them", async () => {
-  const cluster = new MadeCluster();
-  cluster.isOlder = true;
-  await visit({ cluster, at: "#/apps/12" }, async (page) => {
-    await page.getByRole("button", { name: /^parse operator .* held back/ }).waitFor();
-    for (const [tab, text] of Object.entries({
-      Tasks: "sessions 7",
-      Epochs: "Usual duration",
-      "Event time": "A task of clicks holds it.",
-      Quarantine: "quarantine/p1-2-e790",
-      History: "since this page was opened",
-      Versions: "cannot change a running app",
-    })) {
-      await page.getByRole("link", { name: tab }).click();
-      await shows(page, text);
-    }
-  });
-});
-
 test("each action sends one request, after a question", async () => {
   await visit({ at: "#/apps/12" }, async (page, { asked }) => {
     const sent = async () => {
@@ -244,7 +225,7 @@ test("charts that get no new points turn grey, while the other figures go on", a
 test("figures turn grey if an app master reports nothing new", async () => {
   await visit({ at: "#/apps/12" }, async (page, { cluster }) => {
     await shows(page, /geo-lookup/);
-    const last = cluster.newer("GET", "apps/12/view", new URLSearchParams(), "");
+    const last = cluster.at("GET", "apps/12/view");
     cluster.answers["GET apps/12/view"] = last;
     for (let look = 0; look < 2; look++) await page.waitForResponse("**/apps/12/view");
     assert.equal(await page.locator("section.old").count(), 0);
@@ -413,19 +394,15 @@ test("a page whose modules do not come says what to do", async () => {
 });
 
 test("a page that was hidden for long shows its figures as old", async () => {
-  const cluster = new MadeCluster();
-  // The line begins when the page is opened, because these nodes have no history.
-  cluster.isOlder = true;
-  await visit({ cluster, at: "#/apps/12" }, async (page, mock) => {
-    const path = "document.querySelector('path.line')?.getAttribute('d') ?? ''";
-    await until(page, `/M/.test(${path})`);
+  await visit({ at: "#/apps/12" }, async (page, mock) => {
+    await page.getByRole("button", { name: /^parse operator .* held back/ }).waitFor();
     await hide(page, true);
     while (mock.listening() > 0) await new Promise((resolve) => setTimeout(resolve, 20));
     await page.evaluate(() => {
       const now = Date.now;
       Date.now = () => now() + 2 * 3600 * 1000;
     });
-    const go = await Promise.all([hold(page, "events"), hold(page, "apps/12")]);
+    const go = await Promise.all([hold(page, "events"), hold(page, "apps/12/view")]);
     await hide(page, false);
     await shows(page, /waiting for the node, 2\sh old/);
     await shows(page, /The figures are 2\sh old/);
@@ -433,8 +410,6 @@ test("a page that was hidden for long shows its figures as old", async () => {
     for (const it of go) it();
     await shows(page, "\u25cf live");
     await page.locator("section.old").waitFor({ state: "detached" });
-    // Nothing is known about the time between, so the line has a gap.
-    await until(page, `/M.*M/.test(${path})`);
   });
 });
 
@@ -487,7 +462,7 @@ test("text from users stays text", async () => {
   // A report that does not change would count as old.
   Object.defineProperty(cluster.answers, "GET apps/12/view", {
     get: () => {
-      const view = cluster.newer("GET", "apps/12/view", new URLSearchParams(), "");
+      const view = cluster.at("GET", "apps/12/view");
       return { ...view, min_clock: { ...view.min_clock, ...holder, since_seconds: 40 } };
     },
   });

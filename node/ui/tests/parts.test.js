@@ -11,85 +11,27 @@ import { bytes, count, rate, seconds } from "../base/format.js";
 import { clip, visible, withoutTerminalCodes } from "../base/text.js";
 import { compare } from "../graph/diff.js";
 import { judge } from "../graph/cause.js";
-import { readDot } from "../graph/dot.js";
 import { explain } from "../graph/explain.js";
-import { Looks, viewOf } from "../graph/figures.js";
+import { Looks } from "../graph/figures.js";
 import { uses } from "../pages/node.js";
 import { lag } from "../pages/tasks.js";
 import { ceiling } from "../parts/chart.js";
 import { clusterAt } from "../parts/command.js";
 import { strip } from "../parts/strip.js";
 import { typesOf } from "./api-types.js";
-import { answer, dot, MadeCluster } from "./cluster.js";
+import { answer, dag, MadeCluster } from "./cluster.js";
 import { joined } from "./joined.js";
-
-test("the graph of a binary is read, whatever its names are", () => {
-  const names = [
-    "plain",
-    'with "quotes" and \\n',
-    "<b>&amp;</b>",
-    "sink x3",
-    'a -> b [label="x"];',
-  ];
-  const processors = names.map((name) => ({
-    name,
-    kind: "operator",
-    parallelism: 3,
-    operators: "one > two",
-  }));
-  const graph = readDot(
-    dot({
-      processors,
-      edges: [
-        [0, 1],
-        [1, 4],
-      ],
-    }),
-  );
-  assert.deepEqual(
-    graph.processors.map((it) => it.name),
-    names,
-  );
-  assert.deepEqual(graph.processors[0], {
-    id: 0,
-    name: "plain",
-    kind: "operator",
-    parallelism: 3,
-    operators: "one > two",
-  });
-  assert.deepEqual(
-    graph.edges.map((it) => [it.from, it.to, it.partitioner, it.record]),
-    [
-      [0, 1, "hash", "Click"],
-      [1, 4, "hash", "Click"],
-    ],
-  );
-  const own = readDot(answer("Dag").dot);
-  assert.equal(own.processors[1].operators, "format > store");
-  assert.deepEqual(readDot('p0 -> p7 [label="hash"];\nnonsense'), { processors: [], edges: [] });
-});
 
 /** @param {import("../graph/explain.js").Sentence} sentence */
 const asText = ({ text }) => text.map((it) => (typeof it === "string" ? it : it.name)).join("");
 
-/**
- * Two looks at a made app, ten seconds apart.
- * @param {(live: any, seconds: number) => void} [change]
- */
+/** The report of a made app. @param {(view: any) => void} [change] */
 function watched(change = () => {}) {
   const cluster = new MadeCluster();
-  const looks = new Looks();
-  let live = null;
-  for (const at of [0, 10]) {
-    cluster.began = Date.now() - at * 1000;
-    live = /** @type {any} */ (cluster.detail("12")?.live);
-    change(live, at);
-    looks.add(live.tasks, `${live.term} ${live.recoveries}`, at * 1000);
-  }
-  const { edges } = readDot(dot(cluster.graph("12")));
-  const view = viewOf(/** @type {any} */ (live), looks, 10_000);
-  const judged = judge(view.processors, edges);
-  return { view, looks, judged, sentences: explain(view, judged).map(asText) };
+  const view = cluster.at("GET", "apps/12/view");
+  change(view);
+  const judged = judge(view.processors, dag(cluster.graph("12")).edges);
+  return { view, judged, sentences: explain(view, judged).map(asText) };
 }
 
 test("the cause is the processor behind those that are held back", () => {
@@ -151,21 +93,21 @@ test("while the graph is not known, no processor is the cause", () => {
 });
 
 test("a sink that is blocked waits for what it writes to", () => {
-  const { sentences } = watched((live, at) => {
-    for (const task of live.tasks) {
-      task.blocked_seconds = task.processor === "visits" ? at * 0.5 : 0;
-      task.queue_bytes = 0;
+  const { sentences } = watched((view) => {
+    for (const it of view.processors) {
+      const blocked = it.name === "visits" ? 0.5 : 0;
+      Object.assign(it, { blocked, blocked_most: blocked, queue_bytes: 0, queue_most_bytes: 0 });
     }
   });
   assert.match(sentences[0], /^visits waits 50\D*% of the time for what it writes to\.$/);
 });
 
 test("rates do not jump when counters begin again", () => {
-  const { looks, view } = watched((live, at) => {
-    live.recoveries = at;
-  });
-  assert.equal(looks.of("p0[0]").in, null);
-  assert.equal(view.records_per_second, null);
+  const task = answer("TaskInfo");
+  const looks = new Looks();
+  looks.add([task], "1", 0);
+  looks.add([{ ...task, records_in: task.records_in + 100 }], "2", 10_000);
+  assert.equal(looks.of(task.task).in, null);
 });
 
 test("what happened in a long pause is not shown as what happens now", () => {
@@ -185,8 +127,8 @@ test("what happened in a long pause is not shown as what happens now", () => {
 });
 
 test("an epoch that takes too long names the tasks that it waits for", () => {
-  const { sentences } = watched((live) => {
-    live.open = { epoch: 900, age_seconds: 60, waiting: ["p3[1]", "p3[2]", "p5[0]", "p5[1]"] };
+  const { sentences } = watched((view) => {
+    view.open = { epoch: 900, age_seconds: 60, waiting: ["p3[1]", "p3[2]", "p5[0]", "p5[1]"] };
   });
   assert(
     sentences.includes(
@@ -197,11 +139,10 @@ test("an epoch that takes too long names the tasks that it waits for", () => {
 });
 
 test("uneven work is put down to partitions at a source, and to the input elsewhere", () => {
-  const { sentences } = watched((live, at) => {
-    for (const task of live.tasks) {
-      if (task.processor !== "clicks" && task.processor !== "sessions") continue;
-      task.records_in = task.index === 0 ? at * 1000 : 0;
-      task.blocked_seconds = 0;
+  const { sentences } = watched((view) => {
+    for (const it of view.processors) {
+      const isUneven = it.name === "clicks" || it.name === "sessions";
+      Object.assign(it, { blocked_most: 0, lasting_skew: isUneven ? it.parallelism : 1 });
     }
   });
   const uneven = sentences.filter((it) => it.startsWith("One task of "));
@@ -225,9 +166,9 @@ test("of the figures of a source, only its lag counts as unread records", () => 
 });
 
 test("quarantined records and doubles are counted, and not called open", () => {
-  const { sentences } = watched((live) => {
-    live.quarantined = 3;
-    live.audit.duplicates = 2;
+  const { sentences } = watched((view) => {
+    view.quarantined = 3;
+    view.audit.duplicates = 2;
   });
   assert.deepEqual(sentences.slice(-2), [
     "3 records have been quarantined so far.",

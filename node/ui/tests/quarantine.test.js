@@ -18,7 +18,7 @@ test("a list of quarantined records says how old it is, and what is new", async 
       Date.now = () => now() + 120_000;
     });
     await shows(page, /^As of 2\smin ago$/);
-    const view = cluster.newer("GET", "apps/12/view", new URLSearchParams(), "");
+    const view = cluster.at("GET", "apps/12/view");
     cluster.answers["GET apps/12/view"] = { ...view, quarantined: view.quarantined + 5 };
     await shows(page, "5 more records have been quarantined since.");
     // After an action, the list is read again.

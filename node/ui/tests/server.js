@@ -172,14 +172,13 @@ export async function serve({
       asked.pop();
       return void response.writeHead(isKnown ? 200 : 404).end();
     }
-    const newer = cluster.isOlder ? undefined : cluster.newer(method, path, query, body);
-    const found = made ?? newer ?? cluster.at(method, path);
+    const found = made ?? cluster.at(method, path, query, body);
     if (found !== undefined) return json(response, 200, found);
-    if (cluster.detail(path.split("/")[1]) && path.endsWith("/view") && !cluster.isOlder) {
+    if (cluster.detail(path.split("/")[1]) && path.endsWith("/view")) {
       const detail = "the app master of app 15 is not running: no worker has room for it yet";
       return json(response, 409, { ...answer("Problem"), code: "refused", detail });
     }
-    const isEndpoint = /^apps\/[^/]+(\/view)?$/.test(path) && !cluster.isOlder;
+    const isEndpoint = /^apps\/[^/]+(\/view)?$/.test(path);
     const detail = isEndpoint
       ? `there is no app \`${path.split("/")[1]}\``
       : `there is no endpoint /api/v1/${path}: see /api/v1/openapi.json`;

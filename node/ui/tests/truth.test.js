@@ -24,7 +24,7 @@ test("an app that makes no progress is not called running on any page", async ()
 
 test("tasks that are down show in the state of the app before the list has it", async () => {
   const cluster = new MadeCluster();
-  const view = cluster.newer("GET", "apps/12/view", new URLSearchParams(), "");
+  const view = cluster.at("GET", "apps/12/view");
   const regions = [{ state: "down", tasks: 28, failures: 0 }];
   cluster.answers["GET apps/12/view"] = { ...view, regions };
   await visit({ cluster, at: "#/apps/12" }, async (page) => {

@@ -19,16 +19,16 @@ import SavepointTaken from "./answers/SavepointTaken.json";
 import Submitted from "./answers/Submitted.json";
 import TaskInfo from "./answers/TaskInfo.json";
 import Whoami from "./answers/Whoami.json";
-import AppHistory from "./newer/AppHistory.json";
-import AppView from "./newer/AppView.json";
-import AppWhy from "./newer/AppWhy.json";
-import ChangePreview from "./newer/ChangePreview.json";
-import ClusterCheckup from "./newer/ClusterCheckup.json";
-import Incidents from "./newer/Incidents.json";
-import JobDescription from "./newer/JobDescription.json";
-import NodeProcesses from "./newer/NodeProcesses.json";
-import Uploaded from "./newer/Uploaded.json";
-import VersionInfo from "./newer/VersionInfo.json";
+import AppHistory from "./answers/AppHistory.json";
+import AppView from "./answers/AppView.json";
+import AppWhy from "./answers/AppWhy.json";
+import ChangePreview from "./answers/ChangePreview.json";
+import ClusterCheckup from "./answers/ClusterCheckup.json";
+import Incidents from "./answers/Incidents.json";
+import JobDescription from "./answers/JobDescription.json";
+import NodeProcesses from "./answers/NodeProcesses.json";
+import Uploaded from "./answers/Uploaded.json";
+import VersionInfo from "./answers/VersionInfo.json";
 
 /** A type without its lists of words: TypeScript knows of a word in JSON only that it is a text. */
 type Loose<T> = T extends string

@@ -116,19 +116,14 @@ async fn pages_of_named_origins_read_and_change_nothing() {
 #[test]
 fn the_made_answers_of_the_browser_tests_have_the_fields_of_the_api() {
     let document = serde_json::to_value(openapi()).expect("plain data");
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/tests");
+    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/tests/answers");
     let mut checked = 0;
-    let files = |of: &str| std::fs::read_dir(folder.join(of)).expect("the folder is there");
-    for entry in files("answers").chain(files("newer")) {
+    for entry in std::fs::read_dir(folder).expect("the folder is there") {
         let path = entry.expect("it can be read").path();
         let name = path.file_stem().and_then(|it| it.to_str()).expect("names are UTF-8");
         let text = std::fs::read_to_string(&path).expect("it can be read");
         let answer: Value = serde_json::from_str(&text).expect("it is JSON");
         let schema = &document["components"]["schemas"][name];
-        // The pages can know an answer before the API has it.
-        if schema.is_null() && path.parent().is_some_and(|it| it.ends_with("newer")) {
-            continue;
-        }
         assert!(schema.is_object(), "the API has no type {name}");
         let mut missing = Vec::new();
         check(&document, schema, &answer, name, &mut missing);
