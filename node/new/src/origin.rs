@@ -120,7 +120,7 @@ mod tests {
             installed("git+ssh://git@example.org/gear?branch=main#ab12").as_deref(),
             Some(r#"git = "ssh://git@example.org/gear", rev = "ab12""#)
         );
-        assert_eq!(installed("registry+https://index").as_deref(), Some(r#"version = "0.1.1""#));
+        assert_eq!(installed("registry+https://index").as_deref(), Some(r#"version = "0.2.0""#));
         assert_eq!(installed("path+file:///src/gear/node"), None);
         assert_eq!(Origin::installed("not a list", "gear-node"), None);
     }

@@ -12,7 +12,7 @@ const HEAD_BYTES: u64 = 64 * 1_024;
 /// How much of the build id is shown, in bytes.
 const SHOWN_BYTES: usize = 4;
 
-/// The version of Gear, with the build of this program: `0.1.1+4cb62862`. So an operator can see
+/// The version of Gear, with the build of this program: `0.2.0+4cb62862`. So an operator can see
 /// which nodes run the same build.
 pub(crate) static VERSION: LazyLock<String> = LazyLock::new(|| {
     let version = env!("CARGO_PKG_VERSION");
