@@ -3,12 +3,7 @@
 
 # block PAGE TEXT: prints the block of code whose first line begins with this text.
 block() {
-  awk -v text="$2" '
-    /^ *```/ { inside = !inside; first = inside; shown = 0; indent = index($0, "`"); next }
-    first { first = 0; shown = index(substr($0, indent), text) == 1 }
-    shown { print substr($0, indent); found = 1 }
-    END { if (!found) { print "no block begins with " text > "/dev/stderr"; exit 1 } }
-  ' "$repository/docs/operate/$1.md" | sed -e "s|BUCKET/gear|gear/$namespace|" -e "s/\.default\./.$namespace./g"
+  code_block "docs/operate/$1.md" "$2" | sed -e "s|BUCKET/gear|gear/$namespace|" -e "s/\.default\./.$namespace./g"
 }
 
 # follow PAGE TEXT: runs the commands of that block.
@@ -26,6 +21,18 @@ build_images() {
   (cd orders && docker build --build-context "gear=$clone" -t registry.example.org/orders:1 .)
   docker push registry.example.org/orders:1
   ctr --namespace k8s.io images tag registry.example.org/gear-node:{1,2} >/dev/null
+}
+
+# Makes the images with the tag 0, which have the programs of the last release.
+build_released_images() {
+  local pair
+  strip -o gear-node "$released/gear-node"
+  strip -o job "$released/hostile"
+  for pair in gear-node:gear-node orders:job; do
+    printf 'FROM registry.example.org/%s:1\nCOPY %s /usr/local/bin/\n' "${pair%:*}" "${pair#*:}" >Dockerfile
+    docker build -f Dockerfile -t "registry.example.org/${pair%:*}:0" .
+    docker push "registry.example.org/${pair%:*}:0"
+  done
 }
 
 # begin_case NAME: gives a case a folder, and a namespace with the claim `results`.
@@ -290,6 +297,37 @@ case_move() {
   follow kubernetes-manifest 'kubectl delete statefulset' >/dev/null
   says '^(voter ){3}$' kubectl get pods --selector app=gear -o jsonpath='{range .items[*]}{.metadata.labels.role} {end}'
   says unchanged kubectl logs job/gear-apply-orders
+  ends_exact
+}
+
+# The chart and the programs of the last release, and then the steps of the changelog.
+case_upgrade() {
+  local since
+  (mkdir images && cd images && build_released_images)
+  mv node/deploy present
+  tar -xf "$room/released-deploy.tar"
+  write_values image: voters: volumes:
+  sed -i s/gear-node:1/gear-node:0/ values.yaml
+  follow kubernetes 'kubectl create secret' >/dev/null
+  connect kubernetes 'kubectl get secret'
+  declare_job
+  sed -i s/orders:1/orders:0/ values.yaml
+  upgrade
+  flows
+  says ' 0\.1\.1\+' gear-node nodes
+
+  rm -r node/deploy && mv present node/deploy
+  sed -i 's/\(gear-node\|orders\):0/\1:1/' values.yaml
+  ! upgrade --timeout 45s || fail "a pod has joined those of another protocol"
+  says 'cannot work together' kubectl logs gear-2
+  flows
+
+  since=$EPOCHREALTIME
+  follow_changelog 'gear-node stop'
+  follow_changelog 'kubectl delete statefulset' >/dev/null
+  says 'resumed from its state' kubectl logs job/gear-apply-orders
+  flows
+  echo "longest pause of the output: $(output pause "$since") ms"
   ends_exact
 }
 

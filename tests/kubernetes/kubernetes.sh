@@ -139,11 +139,12 @@ make_base_images() {
 
   mkdir bin
   strip -o bin/gear-node "$programs/node_program"
+  strip -o bin/gear-mirror "$programs/mirror_program"
   strip -o bin/orders "$programs/job_hostile"
   cat >cargo <<'END'
 #!/bin/sh -e
 case $* in
-  *"--bin gear-node"*) install -D /built/gear-node target/release/gear-node ;;
+  *"--bin gear-node"*) install -Dt target/release /built/gear-node /built/gear-mirror ;;
   *) sed -n 's/^gear-sim = { path = .\(.*\). }$/\1/p' Cargo.toml | xargs -d '\n' ls -d
     install -D /built/orders target/release/orders ;;
 esac
