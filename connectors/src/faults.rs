@@ -97,7 +97,6 @@ pub enum Fault {
 
 /// A bug that a simulator can seed into a sink that delivers batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BatchFault {
     /// It delivers a batch at the barrier, before the epoch's record exists.
     DeliverBeforeCommit,

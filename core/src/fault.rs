@@ -248,21 +248,8 @@ impl Fault {
         Self::ForgetSlides,
     ];
 
-    /// More bugs of a state in an LSM tree. The length of [`Self::OF_LAYERS`] is released.
-    pub(crate) const OF_LSM: &[Self] = &[
-        Self::TimersBeforeRecords,
-        Self::BacklogCountsAsDone,
-        Self::SplitKeepsBoth,
-        Self::WritePageUnread,
-        Self::PageOverPresent,
-        Self::FailedPageIsAbsent,
-        Self::UndoPageRead,
-        Self::TimerBeyondHorizon,
-        Self::LastPassForgetsPage,
-    ];
-
     /// The bugs of a state in an LSM tree.
-    pub const OF_LAYERS: [Self; 17] = [
+    pub(crate) const OF_LSM: &[Self] = &[
         Self::ReplayWithoutLoad,
         Self::EvictTimersAlone,
         Self::EvictBeforeStored,
@@ -280,6 +267,15 @@ impl Fault {
         Self::HeadAfterBarrier,
         Self::ForgetInterruptedCut,
         Self::WakeBeyondHorizon,
+        Self::TimersBeforeRecords,
+        Self::BacklogCountsAsDone,
+        Self::SplitKeepsBoth,
+        Self::WritePageUnread,
+        Self::PageOverPresent,
+        Self::FailedPageIsAbsent,
+        Self::UndoPageRead,
+        Self::TimerBeyondHorizon,
+        Self::LastPassForgetsPage,
     ];
 }
 

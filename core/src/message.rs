@@ -352,7 +352,6 @@ pub enum Message {
 
 /// What the reader of a channel has processed since its last receipt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Receipt {
     pub(crate) channel: ChannelId,
     /// The attempt of both tasks.

@@ -27,7 +27,6 @@ use crate::time::EventTime;
 
 /// What an executor tells its app master. Each report replaces the one before.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PaceReport {
     /// None if the executor has enough memory.
     pub(crate) pressure: Option<StatePressure>,
@@ -48,7 +47,6 @@ pub(crate) struct StatePressure {
 
 /// How far a source task is in event time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SourceStanding {
     /// None if no other task has to wait for this one: it is idle, has ended, or is endless and has
     /// no watermarks.
@@ -79,7 +77,6 @@ impl SourceStanding {
 
 /// What the app master tells an executor. Each order replaces the one before.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PaceOrder {
     /// The executor's source tasks that are upstream of any pressure. All others read freely.
     pub(crate) limits: Vec<(TaskId, Attempt, LeadLimit)>,
@@ -89,7 +86,6 @@ pub struct PaceOrder {
 
 /// How far a source task may be ahead of the others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LeadLimit {
     /// The lowest watermark of the other tasks; the end of time if none of them counts.
     pub(crate) others: EventTime,

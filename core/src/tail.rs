@@ -24,7 +24,6 @@ const KEPT_BYTES_MAX: usize = 256 * 1_024;
 
 /// A record that has reached a sink.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TailRecord {
     /// The index of the sink's task.
     pub task: u32,

@@ -31,7 +31,6 @@ struct CauseCount {
 
 /// A warning that is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DueWarning {
     /// All records of the cause so far.
     pub count: u64,

@@ -58,7 +58,6 @@ pub(crate) trait FileSystem: Sync {
 
 /// What the files of a file system can do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Capabilities {
     /// Files are on servers: a path is the same file on every machine, opening one costs round
     /// trips, and calls have time limits.

@@ -73,7 +73,6 @@ enum RecordFate {
 
 /// A record that a job has refused, or on which it has panicked.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct RefusedRecord {
     /// The operator that has refused it.
     pub operator: String,

@@ -61,7 +61,6 @@ pub struct Capture {
 
 /// Why bytes are not a capture.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum CaptureError {
     /// It does not begin like one.
     #[error("it was not written by `--capture`")]

@@ -18,7 +18,6 @@ use crate::dag::Graph;
 
 /// What a user declares.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Declaration {
     /// The app that would be submitted, with the arguments of [`Self::arguments`].
     pub spec: AppSpec,
@@ -30,7 +29,6 @@ pub struct Declaration {
 
 /// The next step that brings an app to its declared version.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reconciliation {
     /// The app is as declared.
     Nothing,
@@ -42,7 +40,6 @@ pub enum Reconciliation {
 
 /// What a declaration does to an app that exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DeclaredChange {
     /// The app has ended, and continues from its state.
     Resume,

@@ -21,7 +21,6 @@ use crate::id::{AppId, ProcessorId};
 
 /// What the binary of a version says about its job.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct DescribedJob {
     /// Its name, to which the state belongs.
     pub name: String,
@@ -51,7 +50,6 @@ impl DescribedJob {
 
 /// What the streams of a job carry, and how its tasks treat it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StreamTypes {
     /// What the values of each type of records consist of, by the name of the type.
     pub records: BTreeMap<String, BTreeSet<String>>,
@@ -61,7 +59,6 @@ pub struct StreamTypes {
 
 /// What is known about an app and its next version.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct UpdateFacts {
     /// The app.
     pub app: AppId,
@@ -83,7 +80,6 @@ pub struct UpdateFacts {
 
 /// What a change replaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum UpdateScope {
     /// Only tasks: the app master gives the processors these numbers, and all processes stay.
     Tasks(BTreeMap<String, u32>),
@@ -103,7 +99,6 @@ impl UpdateScope {
 
 /// What a processor has saved with the last committed epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SavedStates {
     /// The processor.
     pub uid: String,
@@ -129,7 +124,6 @@ impl SavedStates {
 
 /// What a change does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ChangePlan {
     /// What it replaces.
     pub replaces: UpdateScope,

@@ -9,7 +9,6 @@ use crate::id::AppId;
 
 /// Why a change is not possible. A text names no command and no option: the caller adds them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ChangeRefusal {
     /// There is not exactly one operator with a name.
     #[error(transparent)]

@@ -12,7 +12,6 @@ use crate::id::AppId;
 
 /// A change that a user asks for. What is not given stays as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ChangeRequest {
     /// Another program.
     Update {

@@ -9,7 +9,6 @@ use crate::id::AppId;
 
 /// One of the apps that have used the same state.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Version<'a> {
     /// What the masters know about it.
     pub status: &'a AppStatus,
@@ -29,7 +28,6 @@ fn is_same(one: &AppSpec, other: &AppSpec) -> bool {
 
 /// The versions of an app.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Versions<'a> {
     app: &'a AppStatus,
     /// All of them, the oldest first.

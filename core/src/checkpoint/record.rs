@@ -169,7 +169,6 @@ pub struct TaskKey {
 
 /// Why bytes are not a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RecordError {
     /// It does not begin like a record.
     #[error("it is not a record of a commit log, or it was cut off")]

@@ -31,7 +31,6 @@ pub struct RestoreChoice {
 
 /// Why an app cannot continue from its log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RecoveryError {
     /// The last record cannot be read, and the sinks may already have made later output visible.
     #[error(

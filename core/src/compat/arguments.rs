@@ -49,7 +49,6 @@ impl JobArgument {
 
 /// The arguments of a job. They keep their order and spelling, because these identify the job.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JobArguments(Vec<JobArgument>);
 
 impl JobArguments {

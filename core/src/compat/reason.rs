@@ -31,7 +31,6 @@ const PREFIXES: [(ReasonKind, &str); 6] = [
 
 /// What the receiver of a reason has to know to act on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ReasonKind {
     /// The next try can succeed without a change of the app, for example because a server is back.
     /// If the program of the app has worked before, the masters do not end the app.
@@ -70,7 +69,6 @@ impl ReasonKind {
 
 /// What a user can do about a failure. A cluster words it in another way than a single process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Remedy {
     /// Discard all state.
     StartOver,
@@ -80,7 +78,6 @@ pub enum Remedy {
 
 /// Why something has failed or was refused. `Display` writes it as it travels in messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Reason {
     /// What code decides by.
     pub kind: ReasonKind,

@@ -15,7 +15,6 @@ use crate::time::Duration;
 
 /// The fewest and the most executors of an app that follows its load. It is written as `2..16`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ExecutorRange {
     /// At least 1.
     pub min: u32,
@@ -66,7 +65,6 @@ impl fmt::Display for ExecutorRange {
 
 /// The executors that an app master asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Demand {
     /// How many.
     pub wanted: u32,
@@ -78,7 +76,6 @@ pub struct Demand {
 
 /// What the leader allows an app with a range.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ScalingAllowance {
     /// True while an operator holds the app at its size.
     pub(crate) is_held: bool,
@@ -92,7 +89,6 @@ pub struct ScalingAllowance {
 
 /// A decision of the autoscaler.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Decision {
     /// How long ago it was made.
     pub age: Duration,
@@ -102,7 +98,6 @@ pub struct Decision {
 
 /// What the leader knows about autoscaling.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AutoscalingStatus {
     /// The nodes that all apps want together. None while no worker has slots.
     pub nodes_wanted: Option<u32>,
@@ -112,7 +107,6 @@ pub struct AutoscalingStatus {
 
 /// An app with a range of executors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AutoscaledApp {
     /// Its range.
     pub range: ExecutorRange,

@@ -27,7 +27,6 @@ const ERROR_CHARS_MAX: usize = 300;
 
 /// A message about the health of hosts. All but [`Self::Checked`] are repeated while they matter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum HealthMessage {
     /// App master to every master: what the processes of its app wait for.
     Complaints {
@@ -63,7 +62,6 @@ pub enum HealthMessage {
 /// Which nodes get no work, and why processes were taken from theirs. Only the leader knows this,
 /// and only since it leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct HealthStatus {
     /// The blocklisted nodes, each with the check that it has failed.
     pub shunned: BTreeMap<NodeId, String>,
@@ -95,7 +93,6 @@ pub enum RemovalReason {
 
 /// A process of an app has waited for something for a while.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Complaint {
     pub(crate) from: Role,
     pub(crate) target: AwaitedResource,

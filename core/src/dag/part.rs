@@ -10,7 +10,6 @@ use crate::id::ProcessorId;
 
 /// Why a part of a job cannot be replaced while the rest runs on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum PartError {
     /// There is not exactly one processor with a name.
     #[error(transparent)]

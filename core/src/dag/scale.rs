@@ -14,7 +14,6 @@ const NAMES_MAX: usize = 30;
 
 /// Why a processor cannot have the parallelism that was asked for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ScaleError {
     /// The graph has no operator with this name.
     #[error("the job has no operator `{name}`; it has {known}")]

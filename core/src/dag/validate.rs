@@ -14,7 +14,6 @@ pub const UID_BYTES_MAX: usize = 128;
 
 /// A reason why a graph cannot run.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum GraphError {
     /// Processors form a cycle.
     #[error(
@@ -239,7 +238,6 @@ pub enum GraphError {
 
 /// Something that can run, but that the author probably did not intend.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum GraphWarning {
     /// An output that no edge reads.
     #[error("output `{output}` of `{uid}` is not read: its records are dropped; end it in a sink")]

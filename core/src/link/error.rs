@@ -10,7 +10,6 @@ use crate::wire::stream::StreamError;
 
 /// Why the data of a connection cannot be used. The connection has to be closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum LinkError {
     /// The bytes are neither a frame nor a message.
     #[error(transparent)]
@@ -88,7 +87,6 @@ impl LinkError {
 
 /// Why a link has ended. The peer is lost for good.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum LostReason {
     /// The peer was silent for the grace time.
     #[error("it was silent beyond the grace time: its process stands still, or cannot be reached")]

@@ -87,7 +87,6 @@ pub struct Welcome {
 
 /// Why a peer was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[non_exhaustive]
 pub enum Refusal {
     /// The two sides have no version in common.
     #[error(

@@ -35,7 +35,6 @@ const NAMES_MAX: usize = 30;
 
 /// Why state cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum LookupError {
     /// The commit log has no epoch.
     #[error(
@@ -84,7 +83,6 @@ pub enum LookupError {
 
 /// What a [`Lookup`] needs next, or has found.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum LookupStep<'a> {
     /// Read the commit log, and call [`Lookup::log`].
     ReadLog,

@@ -23,7 +23,6 @@ const FIRST_LINES: [&str; 2] = ["ranges\n", "ranges, uncached\n"];
 /// The answer is [`StoreReply::Bytes`] with the bytes of all ranges, one behind the other. If an
 /// object is missing or too short, it is [`Self::lacks`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Ranges {
     /// The objects. One can be named twice.
     pub objects: Vec<ObjectRanges>,
@@ -34,7 +33,6 @@ pub struct Ranges {
 /// The ranges of one object. Names repeat between apps and after a fresh start, so a cache knows an
 /// object by its name, length and checksum together.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ObjectRanges {
     /// Its name in the app's folder.
     pub name: String,

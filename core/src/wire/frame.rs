@@ -151,7 +151,6 @@ impl OutgoingFrame {
 
 /// Why bytes are not a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum FrameError {
     /// Not an error: the rest of the frame has not arrived yet.
     #[error("the frame is incomplete; read at least {need} bytes and decode again")]

@@ -24,7 +24,6 @@ const _: () = assert!(BARRIER_BYTES <= CONTROL_BYTES_MAX);
 
 /// Why an intact frame is not a valid item: its sender does not follow the format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ItemError {
     /// The payload does not have the format of this kind of frame.
     #[error(

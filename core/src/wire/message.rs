@@ -26,7 +26,6 @@ pub const HEADER_BYTES: usize = 8;
 
 /// Why bytes are not the expected message, or why a value cannot be encoded as a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum MessageError {
     /// There are fewer bytes than in a header.
     #[error("the message has {len} bytes, but needs at least {HEADER_BYTES}: it was cut off")]

@@ -75,7 +75,6 @@ pub enum WireEntry<'a> {
 
 /// Why nothing more can be read from a connection, or why an entry cannot be written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum StreamError {
     /// The next bytes are neither a frame nor a message.
     #[error("the peer is not a Gear process: unexpected first byte {found:#04x}")]

@@ -12,7 +12,6 @@ use super::activity::moment;
 /// The last records that have reached a sink. Their epoch may not have committed yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct SinkOutput {
     /// At most 20, the newest first.
     pub records: Vec<OutputRecord>,
@@ -21,7 +20,6 @@ pub struct SinkOutput {
 /// A record that has reached a sink.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct OutputRecord {
     /// The index of the sink's task.
     pub task: u32,

@@ -15,9 +15,9 @@ use crate::random::mix;
 use crate::report::{Options, Report};
 
 /// The scenario of one process.
-pub const NAME: &str = "large-state";
+pub(crate) const NAME: &str = "large-state";
 /// The scenario of a cluster.
-pub const CLUSTER_NAME: &str = "large-cluster";
+pub(crate) const CLUSTER_NAME: &str = "large-cluster";
 
 /// Added to a seed, so that even the first ones have all that the simulators can do.
 const LATEST_SEEDS: u64 = 1 << 56;
@@ -76,15 +76,13 @@ pub(crate) fn with_little_memory(
 }
 
 /// Runs a seed of `embedded` or `disorder`.
-#[must_use]
-pub fn run(seed: u64, options: &Options) -> Report {
+pub(crate) fn run(seed: u64, options: &Options) -> Report {
     let run = if seed % 3 == 2 { direct::run_disorder } else { direct::run };
     with_little_memory(NAME, seed, |seed| run(seed, options))
 }
 
 /// Runs a seed of `cluster`, `updates` or `changes`.
-#[must_use]
-pub fn run_cluster(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+pub(crate) fn run_cluster(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let run = [cluster::run, cluster::run_updates, cluster::run_changes][(seed % 3) as usize];
     with_little_memory(CLUSTER_NAME, seed, |seed| run(seed, wanted, options))
 }

@@ -238,6 +238,16 @@ pub fn find(name: &str) -> Option<&'static Scenario> {
     SCENARIOS.iter().find(|scenario| scenario.name == name)
 }
 
+/// Runs a seed of the scenario with this name, with all the faults that the seed draws.
+///
+/// # Panics
+/// If no scenario has this name.
+#[must_use]
+pub fn run(name: &str, seed: u64, options: &Options) -> Report {
+    let scenario = find(name).unwrap_or_else(|| panic!("there is no scenario `{name}`"));
+    (scenario.run)(seed, &Wanted::default(), options)
+}
+
 /// A cluster of three masters and three workers, with only the faults of a script.
 fn scripted(
     name: &'static str,

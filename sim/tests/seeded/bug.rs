@@ -3,8 +3,8 @@
 use std::io::Write as _;
 use std::ops::Range;
 
-use gear_sim::cluster::Wanted;
 use gear_sim::report::{Options, Report};
+use gear_sim::scenario;
 use gear_sim::seeded::{Bug, with};
 use gear_sim::sweep::{Limits, sweep};
 
@@ -24,11 +24,9 @@ macro_rules! bugs {
     };
 }
 
-type Scenario = fn(u64, &Wanted, &Options) -> Report;
-
-/// Does the same as [`found`] with a scenario of a cluster.
-pub(crate) fn found_in(run: Scenario, bug: Bug, known: u64, rule: &str, seeds: Range<u64>) {
-    found(bug, known, rule, seeds, |seed| run(seed, &Wanted::default(), &Options::default()));
+/// Does the same as [`found`] with the scenario of this name.
+pub(crate) fn found_in(name: &str, bug: Bug, known: u64, rule: &str, seeds: Range<u64>) {
+    found(bug, known, rule, seeds, |seed| scenario::run(name, seed, &Options::default()));
 }
 
 /// Shows that a seed finds the bug, and that the same seed passes without it. A report has to have

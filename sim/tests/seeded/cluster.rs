@@ -3,7 +3,6 @@
 
 use gear_connectors::faults::BatchFault;
 use gear_core::host::Fault;
-use gear_sim::cluster::{Wanted, run, run_kit, run_overload, run_parts, run_updates};
 use gear_sim::report::Options;
 use gear_sim::scenario;
 use gear_sim::seeded::{Bug, with_batch_fault};
@@ -15,7 +14,7 @@ use crate::bug::{self, OUTPUT};
 const SEEDS: u64 = 1_500;
 
 fn in_the_engine(bug: Bug, known: u64, rule: &str) {
-    bug::found_in(run, bug, known, rule, 0..SEEDS);
+    bug::found_in("cluster", bug, known, rule, 0..SEEDS);
 }
 
 bugs! {
@@ -43,7 +42,7 @@ bugs! {
 }
 
 fn in_updates(bug: Bug, known: u64, rule: &str) {
-    bug::found_in(run_updates, bug, known, rule, 0..SEEDS);
+    bug::found_in("updates", bug, known, rule, 0..SEEDS);
 }
 
 bugs! {
@@ -56,7 +55,7 @@ bugs! {
 }
 
 fn in_parts(bug: Bug, known: u64, rule: &str) {
-    bug::found_in(run_parts, bug, known, rule, 0..SEEDS);
+    bug::found_in("parts", bug, known, rule, 0..SEEDS);
 }
 
 bugs! {
@@ -65,7 +64,7 @@ bugs! {
 }
 
 fn in_overload(bug: Bug, known: u64, rule: &str) {
-    bug::found_in(run_overload, bug, known, rule, 0..100);
+    bug::found_in("overload", bug, known, rule, 0..100);
 }
 
 bugs! {
@@ -76,8 +75,7 @@ bugs! {
 }
 
 fn in_autoscaling(bug: Bug, known: u64, rule: &str) {
-    let run = scenario::find("autoscaling").expect("the scenario is known").run;
-    bug::found_in(run, bug, known, rule, 0..200);
+    bug::found_in("autoscaling", bug, known, rule, 0..200);
 }
 
 bugs! {
@@ -93,8 +91,7 @@ bugs! {
 }
 
 fn in_memory(bug: Bug, known: u64, rule: &str) {
-    let run = scenario::find("memory").expect("the scenario is known").run;
-    bug::found_in(run, bug, known, rule, 0..20);
+    bug::found_in("memory", bug, known, rule, 0..20);
 }
 
 bugs! {
@@ -104,8 +101,7 @@ bugs! {
 }
 
 fn in_founding(bug: Bug, known: u64, rule: &str) {
-    let run = scenario::find("founding").expect("the scenario is known").run;
-    bug::found_in(run, bug, known, rule, 0..SEEDS);
+    bug::found_in("founding", bug, known, rule, 0..SEEDS);
 }
 
 bugs! {
@@ -119,8 +115,7 @@ bugs! {
 const SCALED_SEEDS: u64 = 300;
 
 fn in_scaled(bug: Bug, known: u64, rule: &str) {
-    let run = scenario::find("scaled").expect("the scenario is known").run;
-    bug::found_in(run, bug, known, rule, 0..SCALED_SEEDS);
+    bug::found_in("scaled", bug, known, rule, 0..SCALED_SEEDS);
 }
 
 bugs! {
@@ -137,8 +132,7 @@ bugs! {
 
 /// Shows that the scenario that was written for a bug finds it.
 fn found_by(scenario: &str, fault: Fault, known: u64, rule: &str) {
-    let run = scenario::find(scenario).expect("the scenario is known").run;
-    bug::found_in(run, fault.into(), known, rule, 0..SEEDS);
+    bug::found_in(scenario, fault.into(), known, rule, 0..SEEDS);
 }
 
 #[test]
@@ -179,7 +173,7 @@ fn the_bugs_of_a_sink_that_delivers_batches_are_found() {
         (BatchFault::DropOpenBatch, 15, "lost:"),
         (BatchFault::ForgetUndelivered, 20, "lost:"),
     ] {
-        let run = |seed| run_kit(seed, &Wanted::default(), &Options::default());
+        let run = |seed| scenario::run("kit", seed, &Options::default());
         let finds =
             |seed: &u64| with_batch_fault(fault, || run(*seed)).violations.concat().contains(rule);
         let seed = [known].into_iter().chain(0..SEEDS).find(finds).expect("a seed finds it");

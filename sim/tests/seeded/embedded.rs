@@ -2,7 +2,8 @@
 
 use gear_connectors::faults;
 use gear_core::host::Fault;
-use gear_sim::direct::{Options, run, run_backfill, run_logs};
+use gear_sim::direct::Options;
+use gear_sim::scenario;
 use gear_sim::seeded::Bug;
 
 use crate::bug::{self, OUTPUT};
@@ -11,7 +12,9 @@ use crate::bug::{self, OUTPUT};
 const SEEDS: u64 = 1_000;
 
 fn in_the_engine(bug: Bug, known: u64, rule: &str) {
-    bug::found(bug, known, rule, 0..SEEDS, |seed| run(seed, &Options::default()));
+    bug::found(bug, known, rule, 0..SEEDS, |seed| {
+        scenario::run("embedded", seed, &Options::default())
+    });
 }
 
 bugs! {
@@ -33,7 +36,9 @@ bugs! {
 }
 
 fn in_rare_seeds(bug: Bug, known: u64, rule: &str) {
-    bug::found(bug, known, rule, 0..20 * SEEDS, |seed| run(seed, &Options::default()));
+    bug::found(bug, known, rule, 0..20 * SEEDS, |seed| {
+        scenario::run("embedded", seed, &Options::default())
+    });
 }
 
 bugs! {
@@ -48,7 +53,9 @@ bugs! {
 }
 
 fn in_backfills(bug: Bug, known: u64, rule: &str) {
-    bug::found(bug, known, rule, 0..SEEDS, |seed| run_backfill(seed, &Options::default()));
+    bug::found(bug, known, rule, 0..SEEDS, |seed| {
+        scenario::run("backfill", seed, &Options::default())
+    });
 }
 
 bugs! {
@@ -58,7 +65,7 @@ bugs! {
 }
 
 fn in_logs(bug: Bug, known: u64, rule: &str) {
-    bug::found(bug, known, rule, 0..SEEDS, |seed| run_logs(seed, &Options::default()));
+    bug::found(bug, known, rule, 0..SEEDS, |seed| scenario::run("logs", seed, &Options::default()));
 }
 
 bugs! {

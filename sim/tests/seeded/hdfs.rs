@@ -2,8 +2,6 @@
 
 use gear_connectors::faults;
 use gear_core::host;
-use gear_sim::cluster::run_folders;
-use gear_sim::scenario;
 use gear_sim::seeded::Bug;
 
 use crate::bug::{self, OUTPUT};
@@ -13,7 +11,7 @@ use crate::bug::{self, OUTPUT};
 const SEEDS: u64 = 600;
 
 fn in_hdfs(bug: Bug, known: u64, rule: &str) {
-    bug::found_in(run_folders, bug, known, rule, 0..SEEDS);
+    bug::found_in("hdfs", bug, known, rule, 0..SEEDS);
 }
 
 bugs! {
@@ -30,8 +28,7 @@ bugs! {
 const HEIR_SEEDS: u64 = 100;
 
 fn in_savepoints(bug: Bug, known: u64, rule: &str) {
-    let run = scenario::find("savepoints").expect("the scenario is known").run;
-    bug::found_in(run, bug, known, rule, 0..HEIR_SEEDS);
+    bug::found_in("savepoints", bug, known, rule, 0..HEIR_SEEDS);
 }
 
 bugs! {

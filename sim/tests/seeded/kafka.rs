@@ -3,8 +3,6 @@
 
 use gear_connectors::faults;
 use gear_core::host;
-use gear_sim::cluster::run_topics;
-use gear_sim::direct;
 use gear_sim::report::Options;
 use gear_sim::scenario;
 use gear_sim::seeded::Bug;
@@ -16,11 +14,13 @@ use crate::bug::{self, OUTPUT};
 const SEEDS: u64 = 1_500;
 
 fn in_kafka(bug: Bug, known: u64, rule: &str) {
-    bug::found_in(run_topics, bug, known, rule, 0..SEEDS);
+    bug::found_in("kafka", bug, known, rule, 0..SEEDS);
 }
 
 fn in_kafka_embedded(bug: Bug, known: u64, rule: &str) {
-    bug::found(bug, known, rule, 0..SEEDS, |seed| direct::run_topics(seed, &Options::default()));
+    bug::found(bug, known, rule, 0..SEEDS, |seed| {
+        scenario::run("kafka-embedded", seed, &Options::default())
+    });
 }
 
 bugs! {
@@ -57,8 +57,7 @@ bugs! {
 }
 
 fn in_growing(bug: Bug, known: u64, rule: &str) {
-    let run = scenario::find("topics-grow").expect("the scenario is known").run;
-    bug::found_in(run, bug, known, rule, 0..SEEDS);
+    bug::found_in("topics-grow", bug, known, rule, 0..SEEDS);
 }
 
 // To find `DealAgain`, some regions must run on while others roll back, after partitions were

@@ -1,14 +1,16 @@
 //! The simulator finds bugs of a state in an LSM tree, and the same seeds pass without them.
 
 use gear_core::host::Fault;
-use gear_sim::large::run;
 use gear_sim::report::Options;
+use gear_sim::scenario;
 use gear_sim::seeded::Bug;
 
 use crate::bug::{self, OUTPUT};
 
 fn in_one_process(bug: Bug, known: u64, rule: &str) {
-    bug::found(bug, known, rule, 0..3_000, |seed| run(seed, &Options::default()));
+    bug::found(bug, known, rule, 0..3_000, |seed| {
+        scenario::run("large-state", seed, &Options::default())
+    });
 }
 
 bugs! {

@@ -5,8 +5,7 @@ use std::process::Command;
 
 use crate::seeds::{all_seeds, checked, run_seeds, share};
 use gear_core::host::Rare;
-use gear_sim::cluster::{FaultKind, Wanted, run, run_kit, run_overload, run_tables};
-use gear_sim::large;
+use gear_sim::cluster::{FaultKind, Wanted};
 use gear_sim::report::{Ensemble, Options, Report, spread};
 use gear_sim::scenario::{self, Scenario};
 use gear_sim::seeded::PLACES;
@@ -25,7 +24,7 @@ const PAIRS_MIN: usize = 20;
 
 #[test]
 fn seeds_are_right() {
-    let all = run_seeds(SEEDS, |seed| run(seed, &Wanted::default(), &Options::default()));
+    let all = run_seeds(SEEDS, |seed| scenario::run("cluster", seed, &Options::default()));
     if !all_seeds() {
         return;
     }
@@ -56,7 +55,7 @@ fn seeds_are_right() {
 
 #[test]
 fn jobs_are_updated_and_scaled_with_memory_for_a_few_keys() {
-    let run = |seed| large::run_cluster(seed, &Wanted::default(), &Options::default());
+    let run = |seed| scenario::run("large-cluster", seed, &Options::default());
     let all = run_seeds(200, run);
     // The few seeds of the gate may all have too little state.
     let has_lsm = all.rare.contains_key("a task kept its state in an LSM tree");
@@ -65,14 +64,13 @@ fn jobs_are_updated_and_scaled_with_memory_for_a_few_keys() {
 
 #[test]
 fn apps_follow_their_load() {
-    let run = scenario::find("autoscaling").expect("the scenario is known").run;
-    let all = run_seeds(60, |seed| run(seed, &Wanted::default(), &Options::default()));
+    let all = run_seeds(60, |seed| scenario::run("autoscaling", seed, &Options::default()));
     assert!(all.epochs > 0);
 }
 
 #[test]
 fn epochs_stay_fresh_under_overload() {
-    let all = run_seeds(120, |seed| run_overload(seed, &Wanted::default(), &Options::default()));
+    let all = run_seeds(120, |seed| scenario::run("overload", seed, &Options::default()));
     let states = [
         "an epoch was late after a job had turned slow at top speed",
         "calls held executors up for longer than the grace time",
@@ -83,8 +81,7 @@ fn epochs_stay_fresh_under_overload() {
 }
 
 fn run_named(name: &str, seed: u64) -> Report {
-    let scenario = scenario::find(name).expect("the scenario is known");
-    (scenario.run)(seed, &Wanted::default(), &Options::default())
+    scenario::run(name, seed, &Options::default())
 }
 
 #[test]
@@ -111,7 +108,7 @@ fn seeds_of_overload_that_failed_stay_right() {
     // in turn, because each had the other's sink. Windows opened wide in front of a task that
     // waited for a slow sink.
     for seed in [1_000_028, 1_000_080, 53_000_106, 53_000_318] {
-        let report = run_overload(seed, &Wanted::default(), &Options::default());
+        let report = scenario::run("overload", seed, &Options::default());
         assert_eq!(report.violations, [""; 0], "seed {seed}");
     }
 }
@@ -163,7 +160,7 @@ const RARE: &[&str] = &[
 
 #[test]
 fn all_tasks_see_the_same_table() {
-    let all = run_seeds(200, |seed| run_tables(seed, &Wanted::default(), &Options::default()));
+    let all = run_seeds(200, |seed| scenario::run("tables", seed, &Options::default()));
     for state in [
         "two copies of a table were compared",
         "state was read from outside",
@@ -175,7 +172,7 @@ fn all_tasks_see_the_same_table() {
 
 #[test]
 fn connectors_of_the_kit_count_each_record_once() {
-    let all = run_seeds(200, |seed| run_kit(seed, &Wanted::default(), &Options::default()));
+    let all = run_seeds(200, |seed| scenario::run("kit", seed, &Options::default()));
     assert!(all.rare.contains_key("a server forgot records that were released"), "{:?}", all.rare);
 }
 
@@ -225,8 +222,7 @@ fn seeds_that_failed_stay_right() {
         let mut words = line.split_whitespace();
         let name = words.next().expect("a line begins with its scenario");
         let seed = words.next().and_then(|seed| seed.parse().ok()).expect("then comes its seed");
-        let scenario = scenario::find(name).expect("the scenario is known");
-        let report: Report = (scenario.run)(seed, &Wanted::default(), &Options::default());
+        let report: Report = scenario::run(name, seed, &Options::default());
         let mut all = Ensemble::default();
         all.add(report);
         checked(&all);
@@ -237,7 +233,7 @@ fn seeds_that_failed_stay_right() {
 fn a_seed_means_one_trace() {
     for seed in 0..share(20) {
         let options = Options { keep: true, print: false };
-        let once = || run(seed, &Wanted::default(), &options);
+        let once = || scenario::run("cluster", seed, &options);
         let (one, two) = (once(), once());
         for (number, (left, right)) in one.trace.iter().zip(&two.trace).enumerate() {
             assert_eq!(left, right, "seed {seed}, line {number}");

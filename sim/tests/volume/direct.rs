@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use gear_core::host::Rare;
-use gear_sim::direct::{Options, Report, run, run_backfill, run_disorder, run_logs};
-use gear_sim::large;
+use gear_sim::direct::{Options, Report};
+use gear_sim::scenario;
 use gear_sim::seeded::PLACES;
 use gear_sim::steps::CommitStep;
 
@@ -42,7 +42,7 @@ fn check(report: &Report) {
 
 #[test]
 fn seeds_are_right() {
-    let all = run_seeds(SEEDS, |seed| run(seed, &Options::default()));
+    let all = run_seeds(SEEDS, |seed| scenario::run("embedded", seed, &Options::default()));
     if !all_seeds() {
         return;
     }
@@ -82,7 +82,7 @@ fn seeds_are_right() {
 
 #[test]
 fn jobs_that_follow_logs_are_right() {
-    let all = run_seeds(LOG_SEEDS, |seed| run_logs(seed, &Options::default()));
+    let all = run_seeds(LOG_SEEDS, |seed| scenario::run("logs", seed, &Options::default()));
     if !all_seeds() {
         return;
     }
@@ -103,7 +103,8 @@ fn jobs_that_follow_logs_are_right() {
 
 #[test]
 fn jobs_that_read_history_are_right_and_keep_little_state() {
-    let all = run_seeds(BACKFILL_SEEDS, |seed| run_backfill(seed, &Options::default()));
+    let all =
+        run_seeds(BACKFILL_SEEDS, |seed| scenario::run("backfill", seed, &Options::default()));
     if !all_seeds() {
         return;
     }
@@ -114,13 +115,15 @@ fn jobs_that_read_history_are_right_and_keep_little_state() {
 
 #[test]
 fn the_output_follows_from_the_records_that_were_not_late() {
-    let all = run_seeds(DISORDER_SEEDS, |seed| run_disorder(seed, &Options::default()));
+    let all =
+        run_seeds(DISORDER_SEEDS, |seed| scenario::run("disorder", seed, &Options::default()));
     assert!(all.rare.contains_key("a record was reported as late"), "{:?}", all.rare);
 }
 
 #[test]
 fn the_output_is_the_same_with_memory_for_a_few_keys() {
-    let all = run_seeds(LARGE_SEEDS, |seed| large::run(seed, &Options::default()));
+    let all =
+        run_seeds(LARGE_SEEDS, |seed| scenario::run("large-state", seed, &Options::default()));
     assert!(all.rare.contains_key("a task kept its state in an LSM tree"), "{:?}", all.rare);
 }
 
@@ -129,7 +132,7 @@ fn high_pressure_stops_sources_that_wait_for_a_partition_without_records() {
     // In the first seed, a late answer of the app master says that the pressure is low. In the
     // second, the source is on another executor, and has nothing new to report.
     for seed in [17_205_488_700_038, 9_100_000_123] {
-        check(&run_backfill(seed, &Options::default()));
+        check(&scenario::run("backfill", seed, &Options::default()));
     }
 }
 
@@ -138,7 +141,11 @@ fn seeds_that_failed_stay_right() {
     let seeds = include_str!("../../regressions.txt");
     for line in seeds.lines().filter(|line| !line.starts_with('#')) {
         let seed = line.split_whitespace().next().expect("a line begins with its seed");
-        check(&run(seed.parse().expect("a seed is a number"), &Options::default()));
+        check(&scenario::run(
+            "embedded",
+            seed.parse().expect("a seed is a number"),
+            &Options::default(),
+        ));
     }
 }
 
@@ -146,7 +153,8 @@ fn seeds_that_failed_stay_right() {
 fn a_seed_means_one_trace() {
     for seed in 0..share(150) {
         let options = Options { keep: true, print: false };
-        let (one, two) = (run(seed, &options), run(seed, &options));
+        let (one, two) =
+            (scenario::run("embedded", seed, &options), scenario::run("embedded", seed, &options));
         for (number, (left, right)) in one.trace.iter().zip(&two.trace).enumerate() {
             assert_eq!(left, right, "seed {seed}, line {number}");
         }
@@ -162,7 +170,7 @@ fn a_seed_means_one_trace_in_another_process() {
             .args(["--seed", &seed.to_string(), "--trace-hash", "--scenario", "embedded"])
             .output();
         let output = output.expect("the simulator starts");
-        let hash = format!("{:016x}\n", run(seed, &Options::default()).hash);
+        let hash = format!("{:016x}\n", scenario::run("embedded", seed, &Options::default()).hash);
         assert_eq!(String::from_utf8_lossy(&output.stdout), hash, "seed {seed}");
     }
 }

@@ -1,7 +1,7 @@
 //! Many seeds of jobs that read and write an HDFS, on whole clusters, and of apps that start from
 //! savepoints of others.
 
-use gear_sim::cluster::{FaultKind, Wanted, run_folders};
+use gear_sim::cluster::FaultKind;
 use gear_sim::report::Options;
 use gear_sim::scenario;
 
@@ -24,7 +24,7 @@ const WRITERS: [FaultKind; 2] = [FaultKind::WriterHangs, FaultKind::WriterLost];
 
 #[test]
 fn seeds_are_right() {
-    let all = run_seeds(SEEDS, |seed| run_folders(seed, &Wanted::default(), &Options::default()));
+    let all = run_seeds(SEEDS, |seed| scenario::run("hdfs", seed, &Options::default()));
     if !all_seeds() {
         return;
     }
@@ -43,8 +43,7 @@ fn seeds_are_right() {
 
 #[test]
 fn apps_from_savepoints_are_right() {
-    let scenario = scenario::find("savepoints").expect("the scenario is known");
-    let run = |seed| (scenario.run)(seed, &Wanted::default(), &Options::default());
+    let run = |seed| scenario::run("savepoints", seed, &Options::default());
     let all = run_seeds(HEIR_SEEDS, run);
     if !all_seeds() {
         return;

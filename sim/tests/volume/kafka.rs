@@ -1,8 +1,7 @@
 //! Many seeds of jobs from Kafka to Kafka, on whole clusters and in one process.
 
 use crate::seeds::{all_seeds, run_seeds, share};
-use gear_sim::cluster::{FaultKind, Wanted, run_topics};
-use gear_sim::direct;
+use gear_sim::cluster::FaultKind;
 use gear_sim::report::Options;
 use gear_sim::scenario;
 
@@ -28,7 +27,7 @@ const GONE: [&str; 3] = [
 
 #[test]
 fn seeds_are_right() {
-    let all = run_seeds(SEEDS, |seed| run_topics(seed, &Wanted::default(), &Options::default()));
+    let all = run_seeds(SEEDS, |seed| scenario::run("kafka", seed, &Options::default()));
     if !all_seeds() {
         return;
     }
@@ -46,7 +45,7 @@ fn seeds_are_right() {
 
 #[test]
 fn seeds_in_one_process_are_right() {
-    let run = |seed| direct::run_topics(seed, &Options::default());
+    let run = |seed| scenario::run("kafka-embedded", seed, &Options::default());
     let all = run_seeds(EMBEDDED_SEEDS, run);
     if !all_seeds() {
         return;
@@ -63,8 +62,7 @@ fn seeds_in_one_process_are_right() {
 
 #[test]
 fn apps_that_go_on_for_killed_ones_are_right() {
-    let scenario = scenario::find("topics-inherited").expect("the scenario is known");
-    let run = |seed| (scenario.run)(seed, &Wanted::default(), &Options::default());
+    let run = |seed| scenario::run("topics-inherited", seed, &Options::default());
     let all = run_seeds(HEIR_SEEDS, run);
     if all_seeds() {
         assert!(all.rare.contains_key(GOES_ON), "no app went on: {:?}", all.rare);
@@ -79,7 +77,7 @@ const FAILED_ONCE: [u64; 2] = [25_711_811_650_122, 1_798_045_255_004_553];
 #[test]
 fn seeds_that_failed_stay_right() {
     for seed in FAILED_ONCE {
-        let report = direct::run_topics(seed, &Options::default());
+        let report = scenario::run("kafka-embedded", seed, &Options::default());
         assert_eq!(report.violations, [] as [String; 0], "seed {seed}");
     }
 }
@@ -88,7 +86,7 @@ fn seeds_that_failed_stay_right() {
 fn a_seed_means_one_trace() {
     for seed in 0..share(10) {
         let options = Options { keep: true, print: false };
-        let once = || run_topics(seed, &Wanted::default(), &options);
+        let once = || scenario::run("kafka", seed, &options);
         let (one, two) = (once(), once());
         for (number, (left, right)) in one.trace.iter().zip(&two.trace).enumerate() {
             assert_eq!(left, right, "seed {seed}, line {number}");

@@ -4,9 +4,8 @@
 use std::process::Command;
 
 use crate::seeds::{all_seeds, run_seeds, share};
-use gear_sim::cluster::Wanted;
 use gear_sim::report::Options;
-use gear_sim::turmoil::run;
+use gear_sim::scenario;
 
 /// How many seeds are checked. Each takes about a second, so there are fewer than for the
 /// direct simulator.
@@ -14,7 +13,7 @@ const SEEDS: u64 = 60;
 
 #[test]
 fn seeds_are_right() {
-    let all = run_seeds(SEEDS, |seed| run(seed, &Wanted::default(), &Options::default()));
+    let all = run_seeds(SEEDS, |seed| scenario::run("turmoil", seed, &Options::default()));
     if !all_seeds() {
         return;
     }
@@ -66,7 +65,7 @@ fn a_seed_means_one_trace_in_another_process() {
             let output = command.output().expect("the simulator starts");
             String::from_utf8(output.stdout).expect("a hash is text")
         };
-        let here = run(seed, &Wanted::default(), &Options::default()).hash;
+        let here = scenario::run("turmoil", seed, &Options::default()).hash;
         assert_eq!(hash(), format!("{here:016x}\n"), "seed {seed}");
         assert_eq!(hash(), hash(), "seed {seed}");
     }
@@ -76,7 +75,7 @@ fn a_seed_means_one_trace_in_another_process() {
 fn a_seed_means_one_trace() {
     for seed in 10..10 + share(6) {
         let options = Options { keep: true, print: false };
-        let once = || run(seed, &Wanted::default(), &options);
+        let once = || scenario::run("turmoil", seed, &options);
         let (one, two) = (once(), once());
         for (number, (left, right)) in one.trace.iter().zip(&two.trace).enumerate() {
             assert_eq!(left, right, "seed {seed}, line {number}");

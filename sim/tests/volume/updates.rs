@@ -1,7 +1,7 @@
 //! Many seeds of jobs that are updated, scaled and rolled back while they run.
 
-use gear_sim::cluster::{FaultKind, Swarm, Wanted, Work as _, run_changes, run_parts, run_updates};
-use gear_sim::report::{Ensemble, Options, Report};
+use gear_sim::cluster::{FaultKind, Swarm, Work as _};
+use gear_sim::report::{Ensemble, Options};
 use gear_sim::scenario;
 use gear_sim::steps::{Blow, OF_PARALLELISM, OF_VERSIONS};
 
@@ -28,8 +28,8 @@ const RARE: [&str; 4] = [
     "an executor went on in the next version of its app",
 ];
 
-fn check(seeds: u64, run: fn(u64, &Wanted, &Options) -> Report) -> Ensemble {
-    run_seeds(seeds, |seed| run(seed, &Wanted::default(), &Options::default()))
+fn check(seeds: u64, name: &str) -> Ensemble {
+    run_seeds(seeds, |seed| scenario::run(name, seed, &Options::default()))
 }
 
 /// Says which of these pairs were reached, and requires some of them.
@@ -42,9 +42,9 @@ fn check_blows(all: &Ensemble, pairs: &[Blow], least: usize) {
 
 #[test]
 fn new_versions_are_right() {
-    let mut all = check(SEEDS, run_updates);
-    all.join(check(SEEDS, run_parts));
-    all.join(check(SEEDS, run_changes));
+    let mut all = check(SEEDS, "updates");
+    all.join(check(SEEDS, "parts"));
+    all.join(check(SEEDS, "changes"));
     if !all_seeds() {
         return;
     }
@@ -61,8 +61,7 @@ fn new_versions_are_right() {
 
 #[test]
 fn changes_of_the_parallelism_are_right() {
-    let scenario = scenario::find("scaled").expect("the scenario is known");
-    let all = check(SCALED_SEEDS, scenario.run);
+    let all = check(SCALED_SEEDS, "scaled");
     if all_seeds() {
         check_blows(&all, OF_PARALLELISM, SCALED_BLOWS_MIN);
     }
@@ -70,8 +69,7 @@ fn changes_of_the_parallelism_are_right() {
 
 #[test]
 fn an_app_survives_failures_after_its_fifth_change() {
-    let scenario = scenario::find("many-updates").expect("the scenario is known");
-    let all = check(MANY_SEEDS, scenario.run);
+    let all = check(MANY_SEEDS, "many-updates");
     let state = "an app master was lost after the fifth change of its app";
     assert!(!all_seeds() || all.rare.contains_key(state), "{:?}", all.rare);
 }

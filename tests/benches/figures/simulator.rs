@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use gear_sim::direct::{Options, run};
+use gear_sim::direct::Options;
+use gear_sim::scenario;
 
 use crate::row::{Row, Target};
 
@@ -13,7 +14,7 @@ pub(crate) fn rows() -> Vec<Row> {
         Box::new(|| {
             let options = Options::default();
             let begin = Instant::now();
-            let reports = (0..SEEDS).map(|seed| run(seed, &options));
+            let reports = (0..SEEDS).map(|seed| scenario::run("embedded", seed, &options));
             let events: u64 = reports.map(|report| report.events).sum();
             events as f64 / begin.elapsed().as_secs_f64() / 1e3
         })

@@ -15,7 +15,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What the service of a prerequisite answers.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
-#[non_exhaustive]
 pub enum PrerequisiteAnswer {
     /// The sink may take records.
     Start {

@@ -19,7 +19,6 @@ pub const REPAIR: &str = "start the job with `--fresh --replace-rows`, which lea
 
 /// A point in a lineage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LineagePoint {
     /// Drawn by a task that starts without state.
     pub lineage: u64,
@@ -53,7 +52,6 @@ pub enum Replacement {
 
 /// The place of a batch in its lineage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct BatchLink {
     /// The table must have got this far.
     pub previous: LineagePoint,

@@ -112,7 +112,6 @@ pub enum LogEvent {
 
 /// Why an app master cannot use its commit log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum LogError {
     /// Another app master leads.
     #[error(

@@ -33,7 +33,6 @@ const COPIES_AT_ONCE: usize = 4;
 
 /// Why a savepoint cannot be made, or why an app cannot start from it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum SavepointError {
     /// The name cannot be a part of a path.
     #[error(

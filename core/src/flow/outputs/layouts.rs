@@ -11,7 +11,6 @@ use crate::flow::chain::push::Quarantined;
 ///
 /// [`Record::type_fields`]: crate::api::Record::type_fields
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Layouts {
     /// By operator, and by the name of the type.
     pub(crate) fields: BTreeMap<String, BTreeMap<String, String>>,

@@ -32,7 +32,6 @@ pub trait Observer: Send {
 }
 
 /// What a task has done.
-#[non_exhaustive]
 pub enum Observation<'a> {
     /// It is about to open, restore or start its operators. No guard catches their panics.
     Prepares,

@@ -41,7 +41,6 @@ impl SnapshotMeta<RawBytes, EncodedValue> for OfSource {
 
 /// The entries of a range of hashes.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Page {
     /// Keys and their values.
     pub entries: Vec<(Vec<u8>, Vec<u8>)>,

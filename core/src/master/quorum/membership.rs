@@ -19,7 +19,6 @@ use crate::time::Time;
 
 /// Why the voters do not change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum VotersError {
     /// This master does not lead.
     #[error("this master is not the leader: send the command to the leader")]

@@ -65,7 +65,6 @@ struct DiskHead {
 
 /// Why a master does not vote with its data folder.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum UnfitDisk {
     /// The folder is empty, although the cluster was formed before.
     #[error(

@@ -238,10 +238,7 @@ impl SpillingState {
             held: None,
             has_warned_of_spilling: false,
             has_warned_of_large_keys: false,
-            bug: Fault::OF_LAYERS
-                .into_iter()
-                .chain(Fault::OF_LSM.iter().copied())
-                .find(|bug| F::has(*bug)),
+            bug: Fault::OF_LSM.iter().copied().find(|bug| F::has(*bug)),
         }
     }
 

@@ -5,7 +5,6 @@ use utoipa::{IntoParams, ToSchema};
 
 /// The check-ups of all nodes, and what is wrong.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct ClusterCheckup {
     /// The nodes, ordered by address.
     pub nodes: Vec<CheckedNode>,
@@ -15,7 +14,6 @@ pub struct ClusterCheckup {
 
 /// A node that was asked for its check-up.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct CheckedNode {
     /// The node.
     pub node: String,
@@ -31,7 +29,6 @@ pub struct CheckedNode {
 
 /// What one node has found.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct NodeCheckup {
     /// The node.
     pub node: String,
@@ -57,7 +54,6 @@ pub struct NodeCheckup {
 
 /// The ways from one node to another.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct PeerCheckup {
     /// The other node.
     pub node: String,
@@ -79,7 +75,6 @@ pub struct PeerCheckup {
 
 /// One attempt to reach something.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Reach {
     /// What was tried.
     pub address: String,
@@ -91,7 +86,6 @@ pub struct Reach {
 
 /// Something that is wrong in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct Finding {
     /// How bad it is.
     pub severity: Severity,
@@ -106,7 +100,6 @@ pub struct Finding {
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Severity {
     /// Apps cannot run as they should.
     Error,

@@ -172,7 +172,6 @@ pub struct WorkerInfo {
 
 /// A node that gets no work, because it has failed checks that other nodes have passed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
 pub struct ShunnedNode {
     /// The node.
     pub node: String,

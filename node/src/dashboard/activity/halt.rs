@@ -27,7 +27,6 @@ const OUTPUT_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Why an app makes no progress, and for how long.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Halt {
     /// Why.
     pub cause: HaltCause,
@@ -39,7 +38,6 @@ pub struct Halt {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum HaltCause {
     /// Tasks start, without a failure before: the app is new, or was changed.
     Start,

@@ -12,7 +12,6 @@ use super::figures::current_tasks;
 /// The metrics that the functions of a job record.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct AppMetrics {
     /// The series of each processor.
     pub series: Vec<OwnMetric>,
@@ -24,7 +23,6 @@ pub struct AppMetrics {
 /// A series of a job's own metric, added up over the tasks of a processor.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct OwnMetric {
     /// The name of the metric.
     pub name: String,

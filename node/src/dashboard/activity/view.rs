@@ -336,7 +336,6 @@ pub struct AppHistory {
 /// A processor got another number of tasks while its app ran.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct Rescaled {
     /// When, in seconds since 1970.
     pub at: f64,

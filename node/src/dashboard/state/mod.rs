@@ -31,7 +31,6 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The committed state of a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct KeyState {
     /// The operator.
     pub operator: String,
@@ -44,7 +43,6 @@ pub struct KeyState {
 /// One thing that an operator keeps for a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-#[non_exhaustive]
 pub struct StateEntry {
     /// The key.
     #[cfg_attr(feature = "server", schema(value_type = Value))]

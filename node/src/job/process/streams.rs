@@ -16,8 +16,7 @@ pub(crate) const STREAMS: &str = "gear-streams: ";
 
 /// Prints what the streams of a job carry.
 pub(super) fn print_streams(job: &Job, options: BTreeMap<String, String>) -> ExitCode {
-    let mut streams = StreamTypes::default();
-    streams.options = options;
+    let mut streams = StreamTypes { options, ..StreamTypes::default() };
     for record in &job.records {
         let mut fields = String::new();
         // This never returns if a type contains itself. Then the binary gives no answer.

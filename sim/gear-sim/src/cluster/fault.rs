@@ -6,7 +6,7 @@ use crate::random::{Part, Random};
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident => $name:literal,)+) => {
-        /// A kind of fault.
+        /// A kind of fault. Later versions can have more kinds.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum FaultKind {
             $($(#[$doc])* $kind,)+

@@ -27,7 +27,7 @@ use crate::seeded::{Seeded, choosing};
 use crate::user::{compare, lines};
 
 /// The scenario's name on the command line.
-pub const KIT_NAME: &str = "kit";
+pub(crate) const KIT_NAME: &str = "kit";
 
 const KEY_GROUPS: u32 = 12;
 const EXECUTORS: u32 = 2;
@@ -274,8 +274,7 @@ impl Work for Kit {
 }
 
 /// Runs a seed of a job whose connectors are made with the kit.
-#[must_use]
-pub fn run_kit(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+pub(crate) fn run_kit(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let work = Kit::draw(seed);
     let setup = Setup::draw_with_all_changes(seed, EXECUTORS + 2, &[], wanted);
     let real = Real::<Seeded>::new(&work).with_probe_ports(true);

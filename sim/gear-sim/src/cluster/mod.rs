@@ -50,8 +50,8 @@ pub use client::Client;
 pub(crate) use fault::Doom;
 pub use fault::{FaultKind, Faults, Planned};
 pub use jobs::{Jobs, app_plan, program, spec};
-pub use kit::{KIT_NAME, run_kit};
-pub use overload::{OVERLOAD_NAME, run_overload};
+pub(crate) use kit::{KIT_NAME, run_kit};
+pub(crate) use overload::{OVERLOAD_NAME, run_overload};
 pub(crate) use pauses::Reads;
 pub use real::Real;
 pub(crate) use services::{AppServices, Paced};
@@ -63,7 +63,7 @@ pub use subject::{
     KnownCluster, LaterWish, Look, NodeLook, NodeStart, Output, Subject, TaskLook, Work,
 };
 pub use swarm::Swarm;
-pub use tables::{TABLES_NAME, run_tables};
+pub(crate) use tables::{TABLES_NAME, run_tables};
 pub(crate) use versions::Replaces;
 
 use std::rc::Rc;
@@ -100,99 +100,60 @@ pub(crate) fn simulate_until(
 }
 
 /// The scenario's name on the command line.
-pub const NAME: &str = "cluster";
+pub(crate) const NAME: &str = "cluster";
 
 /// Runs a seed.
-#[must_use]
-pub fn run(seed: u64, wanted: &Wanted, options: &Options) -> Report {
-    run_with::<Seeded>(seed, wanted, options)
-}
-
-/// Runs a seed with a bug in the engine, to see whether the simulator finds it.
-#[must_use]
-pub fn run_with<F: gear_core::host::Faults>(
-    seed: u64,
-    wanted: &Wanted,
-    options: &Options,
-) -> Report {
+pub(crate) fn run(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let swarm = Swarm::draw(seed);
     let setup = Setup::draw(seed, swarm.slots(), wanted);
-    run_setup::<F>(NAME, &setup, &swarm, wanted, options)
+    run_setup::<Seeded>(NAME, &setup, &swarm, wanted, options)
 }
 
 /// The scenario of a cluster whose apps read and write topics of Kafka.
-pub const TOPICS_NAME: &str = "kafka";
+pub(crate) const TOPICS_NAME: &str = "kafka";
 
 /// Runs a seed of a job from Kafka to Kafka.
-#[must_use]
-pub fn run_topics(seed: u64, wanted: &Wanted, options: &Options) -> Report {
-    run_topics_with::<Seeded>(Swarm::draw_topics::<Seeded>, seed, wanted, options)
-}
-
-/// The same with a bug in the engine, or in the connectors of the swarm that `draw` returns.
-#[must_use]
-pub fn run_topics_with<F: gear_core::host::Faults>(
-    draw: fn(u64) -> Swarm,
-    seed: u64,
-    wanted: &Wanted,
-    options: &Options,
-) -> Report {
-    let swarm = draw(seed);
+pub(crate) fn run_topics(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+    let swarm = Swarm::draw_topics::<Seeded>(seed);
     let setup = Setup::draw_with_brokers(seed, swarm.slots(), wanted);
-    run_setup::<F>(TOPICS_NAME, &setup, &swarm, wanted, options)
+    run_setup::<Seeded>(TOPICS_NAME, &setup, &swarm, wanted, options)
 }
 
 /// The scenario of a cluster whose apps write to an HDFS.
-pub const FOLDERS_NAME: &str = "hdfs";
+pub(crate) const FOLDERS_NAME: &str = "hdfs";
 
 /// Runs a seed of a job that writes to an HDFS.
-#[must_use]
-pub fn run_folders(seed: u64, wanted: &Wanted, options: &Options) -> Report {
-    let draw = Swarm::draw_folders::<Seeded>;
-    run_folders_with::<Seeded>(draw, seed, wanted, options)
-}
-
-/// The same with a bug in the engine, or in the connectors of the swarm that `draw` returns.
-#[must_use]
-pub fn run_folders_with<F: gear_core::host::Faults>(
-    draw: fn(u64) -> Swarm,
-    seed: u64,
-    wanted: &Wanted,
-    options: &Options,
-) -> Report {
-    let swarm = draw(seed);
+pub(crate) fn run_folders(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+    let swarm = Swarm::draw_folders::<Seeded>(seed);
     let setup = Setup::draw_with_hdfs(seed, swarm.slots(), wanted);
-    run_setup::<F>(FOLDERS_NAME, &setup, &swarm, wanted, options)
+    run_setup::<Seeded>(FOLDERS_NAME, &setup, &swarm, wanted, options)
 }
 
 /// The scenario of a cluster whose apps an operator changes while they run.
-pub const UPDATES_NAME: &str = "updates";
+pub(crate) const UPDATES_NAME: &str = "updates";
 /// The scenario in which an operator replaces parts of apps.
-pub const PARTS_NAME: &str = "parts";
+pub(crate) const PARTS_NAME: &str = "parts";
 
 /// Runs a seed of a job that is updated, scaled and rolled back.
-#[must_use]
-pub fn run_updates(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+pub(crate) fn run_updates(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let swarm = Swarm::draw_changes(seed);
     let setup = Setup::draw_with_changes(seed, swarm.slots(), wanted);
     run_setup::<Seeded>(UPDATES_NAME, &setup, &swarm, wanted, options)
 }
 
 /// Runs a seed in which an operator replaces a part of each app, and the rest runs on.
-#[must_use]
-pub fn run_parts(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+pub(crate) fn run_parts(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let swarm = Swarm::draw_parts(seed);
     let setup = Setup::draw_with_changes(seed, swarm.slots(), wanted);
     run_setup::<Seeded>(PARTS_NAME, &setup, &swarm, wanted, options)
 }
 
 /// The scenario in which an operator changes apps in all ways, one after the other.
-pub const CHANGES_NAME: &str = "changes";
+pub(crate) const CHANGES_NAME: &str = "changes";
 
 /// Runs a seed in which apps get other numbers of tasks while they run, and new versions that
 /// replace any part of them. Some of the apps use Kafka, and some an HDFS.
-#[must_use]
-pub fn run_changes(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+pub(crate) fn run_changes(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let (swarm, services) = match Part::ChangedServices.random(seed).below(5) {
         0 => (Swarm::draw_from_kafka::<Seeded>(seed, false), FaultKind::BROKERS),
         1 => (Swarm::draw_folders::<Seeded>(seed), FaultKind::HDFS),

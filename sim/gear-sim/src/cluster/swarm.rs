@@ -151,17 +151,14 @@ impl Swarm {
 
     /// What a node knows when the running version `of` is to be replaced by `next`.
     fn facts(&self, of: &AppSpec, next: &AppSpec) -> UpdateFacts {
-        let job = |spec: &AppSpec| {
-            let mut job = change::DescribedJob::default();
-            job.arguments = spec.job_arguments().to_vec();
-            job.graph = self.built_for(0, spec).job.graph;
-            job.streams = Some(StreamTypes::default());
-            job
+        let job = |spec: &AppSpec| change::DescribedJob {
+            arguments: spec.job_arguments().to_vec(),
+            graph: self.built_for(0, spec).job.graph,
+            streams: Some(StreamTypes::default()),
+            ..change::DescribedJob::default()
         };
-        let mut facts = UpdateFacts::default();
-        (facts.spec, facts.is_steady) = (of.clone(), true);
-        (facts.old, facts.new) = (Some(job(of)), job(next));
-        facts
+        let (old, new) = (Some(job(of)), job(next));
+        UpdateFacts { spec: of.clone(), is_steady: true, old, new, ..UpdateFacts::default() }
     }
 
     /// What an update from `of` to `next` submits. If the plan refuses the part, the operator

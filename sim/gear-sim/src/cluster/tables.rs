@@ -26,7 +26,7 @@ use crate::workload::Row;
 use crate::workload::source::{Entry, Gate, Pace, PartitionData, Rows};
 
 /// The scenario's name on the command line.
-pub const TABLES_NAME: &str = "tables";
+pub(crate) const TABLES_NAME: &str = "tables";
 
 const KEY_GROUPS: u32 = 12;
 const EXECUTORS: u32 = 2;
@@ -234,8 +234,7 @@ impl Work for Tables {
 
 /// Runs a seed of a job whose operators read a table. In a third of the seeds, the counts are kept
 /// in an LSM tree.
-#[must_use]
-pub fn run_tables(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+pub(crate) fn run_tables(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let run = |seed| run(seed, wanted, options);
     if seed.is_multiple_of(3) { with_little_memory(TABLES_NAME, seed, run) } else { run(seed) }
 }

@@ -43,61 +43,43 @@ pub use store::Store;
 use world::World;
 
 /// The scenario's name on the command line.
-pub const NAME: &str = "embedded";
+pub(crate) const NAME: &str = "embedded";
 
 /// Runs a seed.
-#[must_use]
-pub fn run(seed: u64, options: &Options) -> Report {
-    run_with::<Seeded>(seed, options)
-}
-
-/// Runs a seed with a bug in the engine, to see whether the simulator finds it.
-#[must_use]
-pub fn run_with<F: Faults>(seed: u64, options: &Options) -> Report {
-    run_config::<F>(NAME, &Config::draw(seed).with_arrivals(), options)
+pub(crate) fn run(seed: u64, options: &Options) -> Report {
+    run_config::<Seeded>(NAME, &Config::draw(seed).with_arrivals(), options)
 }
 
 /// The scenario of one process that reads and writes topics of Kafka.
-pub const TOPICS_NAME: &str = "kafka-embedded";
+pub(crate) const TOPICS_NAME: &str = "kafka-embedded";
 
 /// Runs a seed of a job from Kafka to Kafka.
-#[must_use]
-pub fn run_topics(seed: u64, options: &Options) -> Report {
-    run_topics_with::<Seeded>(Config::draw_topics::<Seeded>, seed, options)
-}
-
-/// The same with a bug in the engine, or in the connectors of the configuration that `draw`
-/// returns.
-#[must_use]
-pub fn run_topics_with<F: Faults>(draw: fn(u64) -> Config, seed: u64, options: &Options) -> Report {
-    run_config::<F>(TOPICS_NAME, &draw(seed), options)
+pub(crate) fn run_topics(seed: u64, options: &Options) -> Report {
+    run_config::<Seeded>(TOPICS_NAME, &Config::draw_topics::<Seeded>(seed), options)
 }
 
 /// The scenario of one process that follows logs.
-pub const LOGS_NAME: &str = "logs";
+pub(crate) const LOGS_NAME: &str = "logs";
 
 /// Runs a seed of a job that follows logs while they are rotated.
-#[must_use]
-pub fn run_logs(seed: u64, options: &Options) -> Report {
+pub(crate) fn run_logs(seed: u64, options: &Options) -> Report {
     run_config::<Seeded>(LOGS_NAME, &Config::draw_logs::<Seeded>(seed), options)
 }
 
 /// The scenario of one process that reads history with little memory.
-pub const BACKFILL_NAME: &str = "backfill";
+pub(crate) const BACKFILL_NAME: &str = "backfill";
 
 /// Runs a seed of a job whose input is much larger than its memory budget.
-#[must_use]
-pub fn run_backfill(seed: u64, options: &Options) -> Report {
+pub(crate) fn run_backfill(seed: u64, options: &Options) -> Report {
     let (config, backfill) = Backfill::draw(seed);
     choosing(seed, || run_chosen::<Seeded>(BACKFILL_NAME, &config, Some(&backfill), options))
 }
 
 /// The scenario of one process whose operators get their input in any order.
-pub const DISORDER_NAME: &str = "disorder";
+pub(crate) const DISORDER_NAME: &str = "disorder";
 
 /// Runs a seed of a job whose output must follow from the records that it has not reported as late.
-#[must_use]
-pub fn run_disorder(seed: u64, options: &Options) -> Report {
+pub(crate) fn run_disorder(seed: u64, options: &Options) -> Report {
     run_config::<Seeded>(DISORDER_NAME, &Config::draw_disorder(seed), options)
 }
 

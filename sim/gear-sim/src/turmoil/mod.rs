@@ -23,8 +23,6 @@ mod tests;
 mod toy;
 mod transport;
 
-use gear_core::host::Faults;
-
 use crate::cluster::simulation::{Ending, Run};
 use crate::cluster::{Assembly, Real, Setup, Swarm, Wanted, Work};
 use crate::report::{Options, Report};
@@ -33,20 +31,13 @@ use crate::trace::Trace;
 use stage::Stage;
 
 /// The scenario's name on the command line.
-pub const NAME: &str = "turmoil";
+pub(crate) const NAME: &str = "turmoil";
 
 /// Runs a seed.
-#[must_use]
-pub fn run(seed: u64, wanted: &Wanted, options: &Options) -> Report {
-    run_with::<Seeded>(seed, wanted, options)
-}
-
-/// Runs a seed with a bug in the engine, to see whether the simulator finds it.
-#[must_use]
-pub fn run_with<F: Faults>(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+pub(crate) fn run(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let swarm = Swarm::draw(seed);
     let setup = Setup::draw(seed, swarm.slots(), wanted);
-    let run = || simulate(&setup, &Real::<F>::new(&swarm), &swarm, options);
+    let run = || simulate(&setup, &Real::<Seeded>::new(&swarm), &swarm, options);
     let mut report = choosing(seed, run);
     report.scenario = NAME;
     report.about = format!("{}; {}", setup.describe(), swarm.describe());

@@ -13,7 +13,6 @@ const READ_BYTES: u64 = 4 << 20;
 
 /// An entry that has a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ExternalEntry {
     /// It belongs to the section of the timers.
     pub is_timer: bool,

@@ -101,10 +101,11 @@ async fn replace(
     let arguments = Declaration::arguments(&request.app.arguments, &app.spec);
     let (spec, new) =
         submit::describe(api, &SubmitRequest { arguments, ..request.app.clone() }).await?;
-    let mut declared = Declaration::default();
-    declared.spec = spec;
-    declared.sets_executors = request.app.executors.is_some();
-    declared.sets_memory = request.app.memory_bytes.is_some();
+    let declared = Declaration {
+        spec,
+        sets_executors: request.app.executors.is_some(),
+        sets_memory: request.app.memory_bytes.is_some(),
+    };
     // Without its binary, an app can still be replaced by another version.
     let old = api.describer().describe_app(&app).await.ok();
     let graphs = old.as_ref().map(|it| (&it.graph, &new.graph));

@@ -78,11 +78,8 @@ pub(super) fn refused(refusal: &ChangeRefusal) -> Problem {
 }
 
 fn job(of: &Description) -> DescribedJob {
-    let (mut job, of) = (DescribedJob::default(), of.clone());
-    (job.name, job.arguments) = (of.name, of.arguments);
-    (job.graph, job.states) = (of.graph, of.states);
-    (job.output, job.connectors) = (of.output, of.connectors);
-    job
+    let Description { name, arguments, graph, states, output, connectors, .. } = of.clone();
+    DescribedJob { name, arguments, graph, states, output, connectors, streams: None }
 }
 
 /// What a request does with an app.
@@ -97,10 +94,14 @@ pub(super) async fn plan(
     let old = describer.describe_app(app).await;
     let old = if is_part { Some(old?) } else { old.ok() };
     let (all, _) = api.apps().await?;
-    let mut facts = UpdateFacts::default();
-    (facts.app, facts.spec, facts.outcome) = (app.app, app.spec.clone(), app.outcome.clone());
-    facts.is_steady = app.app_master.is_some() && Versions::of(app, &all).successor().is_none();
-    facts.old = old.as_deref().map(job);
+    let mut facts = UpdateFacts {
+        app: app.app,
+        spec: app.spec.clone(),
+        outcome: app.outcome.clone(),
+        is_steady: app.app_master.is_some() && Versions::of(app, &all).successor().is_none(),
+        old: old.as_deref().map(job),
+        ..UpdateFacts::default()
+    };
     let next = request.next_version(app, &all);
     let mut next = next.map_err(|it| refused(&it))?;
     let digest = Digest::from_bytes(&next.binary).ok_or_else(|| {

@@ -22,7 +22,7 @@ use crate::report::{Options, Report};
 use crate::seeded::{Seeded, without_rebalancing};
 
 /// The scenario's name on the command line.
-pub const OVERLOAD_NAME: &str = "overload";
+pub(crate) const OVERLOAD_NAME: &str = "overload";
 
 /// What a record can cost in the slow stage, in microseconds. From one phase to the next, the cost
 /// rises by two steps at most: otherwise the one late epoch would take hours.
@@ -177,8 +177,7 @@ impl Work for Overload {
 }
 
 /// Runs a seed of a job whose functions are too slow for its input.
-#[must_use]
-pub fn run_overload(seed: u64, wanted: &Wanted, options: &Options) -> Report {
+pub(crate) fn run_overload(seed: u64, wanted: &Wanted, options: &Options) -> Report {
     let random = &mut Part::Overload.random(seed);
     let plan = Plan::draw(random);
     let setup = plan.setup(seed, wanted, random);
