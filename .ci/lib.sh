@@ -201,9 +201,7 @@ install_tools() {
 # Installs Java, and downloads Kafka, HDFS and an S3 server, unless an earlier run has.
 download_servers() {
   if ! command -v jar >/dev/null || ! command -v mvn >/dev/null; then
-    # Kafka and Hadoop are tested with Java 17. Where it is missing, the distribution's own serves.
-    install_packages openjdk-17-jdk-headless maven ||
-      install_packages default-jdk-headless maven
+    install_packages openjdk-25-jdk-headless maven
   fi
   tests/services/warm
 }

@@ -16,6 +16,13 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
-      - run: rustup toolchain install 1.95 --profile default && rustup default 1.95
+          node-version: 26
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
+      - run: rustup toolchain install 1.100 --profile default && rustup default 1.100
       - run: .ci/run

@@ -4,8 +4,10 @@ use serde::{Serialize, de::DeserializeOwned};
 
 /// Encodes a value after the tag of its kind and the version of its format.
 pub fn encode<T: Serialize>(tag: u8, version: u8, value: &T) -> Result<Vec<u8>, String> {
-    postcard::to_extend(value, vec![tag, version])
-        .map_err(|error| format!("the connector's state cannot be encoded: {error}"))
+    let mut bytes = vec![tag, version];
+    postcard::to_extend(value, &mut bytes)
+        .map_err(|error| format!("the connector's state cannot be encoded: {error}"))?;
+    Ok(bytes)
 }
 
 /// Decodes what [`encode`] wrote.

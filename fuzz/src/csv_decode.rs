@@ -5,7 +5,7 @@ use gear_connectors::formats::csv;
 /// The first byte chooses the delimiter. The rest is a row.
 pub fn run(bytes: &[u8]) {
     let Some((choice, row)) = bytes.split_first() else { return };
-    let delimiter = [b',', b';', b'\t', b'|'][usize::from(choice % 4)];
+    let delimiter = b",;\t|"[usize::from(choice % 4)];
     let rows = csv::rows().delimiter(delimiter);
     let unquoted = rows.clone().quote(None);
     let _ = unquoted.decode::<Vec<String>>(row);

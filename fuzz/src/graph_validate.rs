@@ -11,7 +11,7 @@ pub fn run(bytes: &[u8]) {
         let _ = (graph.inputs_of(id).count(), graph.outputs_of(id).count(), graph.name_of(id));
     }
     assert_eq!(graph.topological_order().is_ok(), graph.cycles().is_empty());
-    let again = postcard::to_allocvec(&graph).expect("plain data encodes");
+    let again = postcard::to_vec(&graph).expect("plain data encodes");
     let again: Graph = postcard::from_bytes(&again).expect("was encoded");
     assert_eq!(again.digest(), graph.digest());
     let _ = diff(&graph, &again);

@@ -12,7 +12,7 @@ pub fn run(bytes: &[u8]) {
     let content = |content: &[u8]| decode_quarantine(&[MAGIC, content].concat());
     if let Ok(entries) = content(bytes) {
         let again: Vec<Quarantined> =
-            content(&postcard::to_allocvec(&entries).expect("plain data")).expect("was encoded");
+            content(&postcard::to_vec(&entries).expect("plain data")).expect("was encoded");
         assert_eq!(again, entries);
     }
 }

@@ -74,7 +74,7 @@ fn answer(kind: u8, rest: &[u8]) -> Vec<u8> {
 }
 
 fn content(record: &Record) -> Vec<u8> {
-    postcard::to_allocvec(record).expect("a record can be written")
+    postcard::to_vec(record).expect("a record can be written")
 }
 
 fn fence(term: u64) -> Record {

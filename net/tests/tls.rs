@@ -72,6 +72,7 @@ impl Node {
 fn the_fastest_cipher_comes_first_and_the_others_stay() {
     let suites: Vec<_> = provider().cipher_suites.iter().map(|suite| suite.suite()).collect();
     assert_eq!(suites[0], CipherSuite::TLS13_AES_128_GCM_SHA256);
+    #[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
     let all = ring::default_provider().cipher_suites;
     assert!(all.iter().all(|suite| suites.contains(&suite.suite())));
 }

@@ -4,7 +4,7 @@
 # The image also has gear-mirror, for `gear-node apply` or for `--entrypoint gear-mirror`.
 # A node does not wait for programs that jobs leave behind. With --init, Docker does, so that they do
 # not stay as zombies.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /gear
 COPY . .
 RUN cargo build --locked --release --package gear-node --features server,s3,gcs,azure,iceberg,postgres \

@@ -3,7 +3,7 @@
 //! `export GEAR_SERVICES_JVM="-Xmx1g -XX:TieredStopAtLevel=4"`, then
 //! `cargo bench -p gear-benches --features services --bench hdfs [-- MIB [ROUNDS]]`
 
-#![expect(clippy::unwrap_used, reason = "a benchmark that cannot be set up ends")]
+#![allow(clippy::unwrap_used, reason = "a benchmark that cannot be set up ends")]
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

@@ -81,9 +81,9 @@ set_libraries() {
   fi
   java=${JAVA_HOME:+$JAVA_HOME/bin/}java
   version=$("$java" -version 2>&1) ||
-    unavailable "there is no Java ($java): a JDK of 17 or later is needed"
+    unavailable "there is no Java ($java): a JDK of 25 or later is needed"
   major=$(sed -n 's/.* version "\([0-9]*\).*/\1/p' <<<"$version")
-  ((${major:-0} >= 17)) || unavailable "a JDK of 17 or later is needed; $java says: $version"
+  ((${major:-0} >= 25)) || unavailable "a JDK of 25 or later is needed; $java says: $version"
   # An archive of classes works only with the JVM and the folder that it was made with.
   key=$(cat "$services/pom.xml" "$services"/servers/{kafka,hdfs,s3}.xml "$services/warm" - <<<"$version $cache" |
     cksum | cut -d ' ' -f 1)

@@ -577,6 +577,6 @@ mod tests {
         warm.env("JAVA_HOME", "/nowhere");
         let error = fill_cache(warm).unwrap_err().to_string();
         assert!(error.contains("there is no Java"), "{error}");
-        assert!(error.contains("a JDK of 17 or later is needed"), "{error}");
+        assert!(error.contains("a JDK of 25 or later is needed"), "{error}");
     }
 }

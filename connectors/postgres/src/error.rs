@@ -48,7 +48,7 @@ impl Error {
         };
         // The message, its detail, where it happened, and the hint.
         let parts: Vec<_> = b"MDWH".iter().filter_map(|kind| field(*kind)).collect();
-        let [code, constraint] = [b'C', b'n'].map(|kind| field(kind).unwrap_or_default());
+        let [code, constraint] = b"Cn".map(|kind| field(kind).unwrap_or_default());
         Self::Server { code, constraint, text: parts.join("; ") }
     }
 

@@ -22,6 +22,7 @@ pub(crate) fn config(authority: Option<&Path>, takes_any_name: bool) -> Result<A
     };
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(certificates);
+    #[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
     let builder = builder.with_safe_default_protocol_versions().or_else(stop)?;

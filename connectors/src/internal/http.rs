@@ -18,6 +18,7 @@ pub fn client(
     redirects: Policy,
 ) -> Result<Client, String> {
     // If this fails, another provider of TLS is set already, which works as well.
+    #[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut builder = Client::builder().timeout(limit).redirect(redirects);
     if let Some(path) = authority {

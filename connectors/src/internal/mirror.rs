@@ -174,7 +174,7 @@ impl MirrorRecord {
     }
 
     pub fn event(table: &str, event: &TableEvent) -> Self {
-        let body = postcard::to_allocvec(event).expect("postcard encodes numbers and texts");
+        let body = postcard::to_vec(event).expect("postcard encodes numbers and texts");
         let mut record = Self::begin(RecordKind::Event, table, body.len());
         record.0.extend(body);
         record

@@ -119,10 +119,10 @@ impl Capture {
     /// The content of its file.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let header = [&MAGIC[..], &VERSION.to_le_bytes(), &[0; 4]].concat();
-        let mut bytes = postcard::to_extend(self, header).expect("postcard encodes every capture");
+        let mut bytes = [&MAGIC[..], &VERSION.to_le_bytes(), &[0; 4]].concat();
+        postcard::to_extend(self, &mut bytes).expect("postcard encodes every capture");
         if !self.quarantined.is_empty() {
-            bytes = postcard::to_extend(&self.quarantined, bytes).expect("plain data encodes");
+            postcard::to_extend(&self.quarantined, &mut bytes).expect("plain data encodes");
         }
         let crc = crc32c::crc32c(&bytes[HEADER_BYTES..]);
         bytes[HEADER_BYTES - 4..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());

@@ -244,7 +244,7 @@ mod tests {
         let (held, last) = (object(0, 7), object(ATTEMPTS - 1, 5));
         let emptied = aside.emptied([held.as_str()].into_iter());
         emptied.iter().for_each(|(by, epoch)| aside.forget(by, *epoch));
-        let bytes = |aside: &QuarantineIndex| postcard::to_allocvec(aside).expect("encodes").len();
+        let bytes = |aside: &QuarantineIndex| postcard::to_vec(aside).expect("encodes").len();
         assert!(bytes(&aside) > 1_000_000);
         aside.forget_attempts(|object| object != last);
         assert!(bytes(&aside) < 1_000, "{aside:?}");

@@ -292,7 +292,7 @@ impl Record {
     /// The bytes of its object.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let body = postcard::to_allocvec(self).expect("postcard can encode every record");
+        let body = postcard::to_vec(self).expect("postcard can encode every record");
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&VERSION.to_le_bytes());
@@ -421,7 +421,7 @@ mod tests {
 
     #[test]
     fn bytes_behind_the_body_are_refused_though_the_checksum_matches() {
-        let mut body = postcard::to_allocvec(&sample()).expect("encodes");
+        let mut body = postcard::to_vec(&sample()).expect("encodes");
         body.push(0);
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&VERSION.to_le_bytes());

@@ -355,7 +355,7 @@ impl Graph {
     #[must_use]
     pub fn digest(&self) -> u64 {
         let mut bytes = alloc::vec![DIGEST_VERSION];
-        bytes.extend(postcard::to_allocvec(self).expect("lists and numbers always encode"));
+        bytes.extend(postcard::to_vec(self).expect("lists and numbers always encode"));
         xxh3_64(&bytes)
     }
 }

@@ -440,7 +440,7 @@ proptest! {
 
     #[test]
     fn a_graph_survives_its_encoding((graph, _) in any_dag()) {
-        let bytes = postcard::to_allocvec(&graph).expect("a graph encodes");
+        let bytes = postcard::to_vec(&graph).expect("a graph encodes");
         let read: Graph = postcard::from_bytes(&bytes).expect("and decodes");
         prop_assert_eq!(read.digest(), graph.digest());
         prop_assert!(diff(&graph, &read).is_empty());

@@ -47,11 +47,7 @@ impl Audit {
     /// Takes the counts from the end of a payload; none if it is too short.
     pub fn split_from(payload: &mut Vec<u8>) -> Option<Self> {
         let at = payload.len().checked_sub(AUDIT_BYTES)?;
-        let mut figures = payload[at..].chunks_exact(8).map(|bytes| {
-            let mut figure = [0; 8];
-            figure.copy_from_slice(bytes);
-            u64::from_le_bytes(figure)
-        });
+        let mut figures = payload[at..].as_chunks().0.iter().copied().map(u64::from_le_bytes);
         let audit =
             Self { frames: figures.next()?, records: figures.next()?, hash: figures.next()? };
         payload.truncate(at);

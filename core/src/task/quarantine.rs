@@ -64,8 +64,8 @@ pub fn encode(entries: &[Quarantined]) -> Vec<u8> {
 /// The content of a quarantine object, with the fields of its records behind them. Releases that
 /// do not know these stop reading after the records.
 pub(crate) fn encode_with_layouts(entries: &[Quarantined], layouts: &Layouts) -> Vec<u8> {
-    let bytes = postcard::to_extend(&(entries, &layouts.fields), MAGIC.to_vec());
-    let mut bytes = bytes.expect("plain data encodes");
+    let mut bytes = MAGIC.to_vec();
+    postcard::to_extend(&(entries, &layouts.fields), &mut bytes).expect("plain data encodes");
     let sum = crc32c::crc32c(&bytes);
     bytes.extend(CHECKSUM_MARK.iter().chain(&sum.to_le_bytes()));
     bytes
@@ -87,7 +87,7 @@ pub fn decode_with_layouts(bytes: &[u8]) -> Result<(Vec<Quarantined>, Layouts), 
     let Some(content) = bytes.strip_prefix(MAGIC) else {
         return Err("is damaged, or is not a quarantine object of this version".into());
     };
-    let damaged = |error: postcard::Error| alloc::format!("is damaged: {error}");
+    let damaged = |_| String::from("is damaged: its records cannot be decoded");
     let (entries, rest) = postcard::take_from_bytes(content).map_err(damaged)?;
     if rest.is_empty() {
         return Ok((entries, Layouts::default()));
@@ -185,7 +185,7 @@ mod tests {
             assert!(decode(&flipped).is_err(), "{at}");
             assert!(is_harmless(&zeroed) && is_harmless(&object[..at]), "{at}");
         }
-        let released = postcard::to_extend(&entries[..], MAGIC.to_vec()).unwrap();
+        let released = [&MAGIC[..], &postcard::to_vec(&entries[..]).unwrap()].concat();
         assert_eq!(decode(&released), Ok(entries.to_vec()));
     }
 

@@ -64,14 +64,10 @@ pub enum MessageError {
         computed: u32,
     },
     /// The content cannot be decoded as the expected type.
-    #[error(
-        "a message of kind {kind} cannot be decoded: {reason}; run the same build on both sides"
-    )]
+    #[error("a message of kind {kind} cannot be decoded; run the same build on both sides")]
     Content {
         /// The kind of the message.
         kind: u16,
-        /// The error of postcard.
-        reason: postcard::Error,
     },
 }
 
@@ -88,8 +84,7 @@ pub fn encode_message<T: Serialize + ?Sized>(
     bytes.extend_from_slice(&VERSION.to_le_bytes());
     bytes.extend_from_slice(&kind.to_le_bytes());
     bytes.extend_from_slice(&[0; 4]);
-    let mut bytes = postcard::to_extend(value, bytes)
-        .map_err(|reason| MessageError::Content { kind, reason })?;
+    postcard::to_extend(value, &mut bytes).map_err(|_| MessageError::Content { kind })?;
     let crc = checksum(&bytes);
     bytes[4..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     Ok(bytes)
@@ -125,12 +120,7 @@ pub fn decode_message<T: DeserializeOwned>(kind: u16, bytes: &[u8]) -> Result<T,
     if found != kind {
         return Err(MessageError::Kind { expected: kind, found });
     }
-    let content = |reason| MessageError::Content { kind, reason };
-    let (value, rest) = postcard::take_from_bytes(&bytes[HEADER_BYTES..]).map_err(content)?;
-    if !rest.is_empty() {
-        return Err(content(postcard::Error::DeserializeBadEncoding));
-    }
-    Ok(value)
+    postcard::from_bytes_exact(&bytes[HEADER_BYTES..]).map_err(|_| MessageError::Content { kind })
 }
 
 /// The checksum of a message that has a complete header.

@@ -90,8 +90,12 @@ fn start(plane: &Plane, uid: &str, objects: &[&str]) -> Rig {
     let mut restore = Restore { epoch: objects.len() as u64, ..Restore::default() };
     let mut chain = Vec::new();
     for (number, object) in objects.iter().enumerate() {
-        let bytes =
-            object.as_bytes().chunks_exact(2).map(|pair| digit(pair[0]) * 16 + digit(pair[1]));
+        let bytes = object
+            .as_bytes()
+            .as_chunks::<2>()
+            .0
+            .iter()
+            .map(|pair| digit(pair[0]) * 16 + digit(pair[1]));
         let (name, bytes) = (number.to_string(), bytes.collect::<Vec<u8>>());
         let (len, crc) = (bytes.len() as u64, crc32c::crc32c(&bytes));
         chain.push(ObjectRef { name: name.clone(), len, crc });

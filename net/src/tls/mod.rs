@@ -194,6 +194,7 @@ impl<T: Transport> Tls<T> {
 /// first. It encrypts in 10 rounds instead of 14, and no practical attack on it is known.
 #[must_use]
 pub fn provider() -> CryptoProvider {
+    #[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
     let mut provider = ring::default_provider();
     let preferred = CipherSuite::TLS13_AES_128_GCM_SHA256;
     provider.cipher_suites.sort_by_key(|suite| suite.suite() != preferred);

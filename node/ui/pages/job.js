@@ -157,7 +157,7 @@ export class Job {
     };
     const sent = (/** @type {number} */ share) =>
       doing(`Uploading ${bytes(file.size)}: ${percent(share)}`);
-    let binary = "";
+    let binary;
     if (globalThis.isSecureContext && file.size <= DIGEST_MAX) {
       doing("Reading the program\u2026");
       binary = await digest(file);

@@ -7,7 +7,7 @@
 //! quick try. `FIGURES_TRANSPORT=epoll` gives that transport to the rows that name none.
 //! `FIGURES_SECONDS` is how long the rows of latency run, by default 3.
 
-#![expect(clippy::unwrap_used, reason = "a benchmark that cannot be set up ends")]
+#![allow(clippy::unwrap_used, reason = "a benchmark that cannot be set up ends")]
 
 mod allocations;
 mod chain;

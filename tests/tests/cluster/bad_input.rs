@@ -249,6 +249,7 @@ mod client {
             roots.add(certificate).expect("it is one");
         }
         let key = PrivateKeyDer::from_pem_file(name.with_extension("key")).expect("it is a key");
+        #[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -103,7 +103,7 @@ fn a_total_warns_about_a_row_that_is_older_than_a_forgotten_deletion() {
     for crashes in [false, true] {
         let (input, output) = (Input::<Row>::new(), Output::<((), u64)>::new());
         let mut job = Harness::new({
-            let (input, output) = (input.clone(), output.clone());
+            let input = input.clone();
             move |app| {
                 app.source("rows", testing::input(&input))
                     .watermarks(input.watermarks())

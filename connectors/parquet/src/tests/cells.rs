@@ -110,7 +110,7 @@ fn the_columns_of_other_programs_take_the_quick_way_and_lend_their_texts() {
         each_row::<Sample<'_>>(file, |range| {
             let arena = Arena::default();
             let sample: Sample<'_> = range.record_by_cells(arena.lender()).unwrap();
-            let name = Some(format!("näme {id}")).filter(|_| id % 3 != 0);
+            let name = (id % 3 != 0).then(|| format!("näme {id}"));
             assert_eq!((sample.name, sample.date), (name.as_deref(), "1969-12-31"));
             assert_eq!(
                 (sample.shop, sample.id, sample.big),

@@ -72,7 +72,7 @@ pub(super) fn entries_of(chunk: &StagedChunk<'_>) -> Vec<u8> {
 }
 
 fn append(value: &impl Serialize, out: &mut Vec<u8>) {
-    *out = postcard::to_extend(value, std::mem::take(out)).expect("it has numbers and bytes");
+    postcard::to_extend(value, out).expect("it has numbers and bytes");
 }
 
 struct ColumnEncoder {

@@ -81,7 +81,7 @@ impl LineLayout {
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             let values = line[..line.len() - 1].split(|byte| *byte == b'\t').zip(&kept);
             let values: Vec<_> = values.filter(|(_, is_kept)| **is_kept).map(|it| it.0).collect();
-            narrow.extend(values.join(&b'\t').into_iter().chain([b'\n']));
+            narrow.extend(values.join(&b'\t').into_iter().chain(*b"\n"));
         }
         (dropped, narrow.into())
     }

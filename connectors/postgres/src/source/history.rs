@@ -39,7 +39,7 @@ impl HistoryCheck {
     /// The slot has forgotten all before `confirmed`.
     pub(super) fn new(position: &Position, confirmed: Lsn) -> Self {
         let (commit, changes) = position.open;
-        let expected = Some(commit).filter(|_| changes > 0 && commit >= confirmed);
+        let expected = (changes > 0 && commit >= confirmed).then_some(commit);
         Self { expected, until: position.lsn, has_passed: Arc::default() }
     }
 

@@ -127,7 +127,7 @@ mod tests {
     const UPDATE: &[u8] = b"U\0\0\0\x07O\0\x02t\0\0\0\x01at\0\0\0\x03bigN\0\x02nu";
 
     fn framed(message: &[u8]) -> Vec<u8> {
-        [&[b'w'][..], &[0; 24], message].concat()
+        [&b"w"[..], &[0; 24], message].concat()
     }
 
     #[test]

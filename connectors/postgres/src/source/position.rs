@@ -209,7 +209,7 @@ mod tests {
         });
         let end = b"\x01\x01\x09\x01\x01a\x14\x01\x02\x01\x03\x04\x00\x01\x06\x04\x04\x01\x09\x0a";
         let stored = [RELEASED, end].concat();
-        assert_eq!(postcard::to_allocvec(&position).unwrap(), stored);
+        assert_eq!(postcard::to_vec(&position).unwrap(), stored);
         let read = |len: usize| postcard::from_bytes::<Position>(&stored[..len]);
         assert_eq!(read(stored.len()).unwrap().origin.definitions, position.origin.definitions);
         assert!((RELEASED.len() + 1..stored.len()).all(|len| read(len).is_err()));

@@ -107,7 +107,7 @@ fn the_defaults_of_a_type_are_in_its_schema() {
         defaults(&schema["fields"][2]["type"]["items"]),
         json!([{"f0": 0, "f1": false}, ""])
     );
-    apache_avro::Schema::parse(&schema).unwrap();
+    apache_avro::Schema::parse(schema).unwrap();
 }
 
 #[test]

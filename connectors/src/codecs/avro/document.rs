@@ -24,7 +24,7 @@ pub(super) fn parse(schema: &str, referenced: &[&str]) -> Result<Schema, String>
     let fields = types.into_iter().enumerate();
     let fields: Vec<Value> =
         fields.map(|(index, it)| json!({"name": format!("_{index}"), "type": it})).collect();
-    Schema::parse(&json!({"type": "record", "name": "_Schemas", "fields": fields})).map_err(reason)
+    Schema::parse(json!({"type": "record", "name": "_Schemas", "fields": fields})).map_err(reason)
 }
 
 /// The attribute that the default of a field moves to. Registries accept wrong defaults, which the

@@ -37,7 +37,7 @@ impl Logical {
             Schema::LocalTimestampNanos => Self::Time(Time::Local(Unit::NANOS)),
             Schema::Decimal(decimal) => {
                 let scale = Some(i64::try_from(decimal.scale).unwrap_or(i64::MAX));
-                Self::Decimal { scale, precision: Some(decimal.precision) }
+                Self::Decimal { scale, precision: Some(decimal.precision.get()) }
             }
             Schema::BigDecimal => Self::Decimal { scale: None, precision: None },
             Schema::Uuid(UuidSchema::Bytes | UuidSchema::Fixed(_)) => Self::Uuid,

@@ -58,9 +58,10 @@ impl Mark {
     }
 
     /// Appends the mark as its distance from an earlier offset, which is short.
-    fn write(self, from: u64, bytes: Vec<u8>) -> Vec<u8> {
+    fn write(self, from: u64, mut bytes: Vec<u8>) -> Vec<u8> {
         let fields = (self.start() - from, self.len, self.checksum.to_le_bytes());
-        postcard::to_extend(&fields, bytes).expect("it is a few numbers")
+        postcard::to_extend(&fields, &mut bytes).expect("it is a few numbers");
+        bytes
     }
 
     fn parse(from: u64, bytes: &[u8]) -> Option<(Self, &[u8])> {

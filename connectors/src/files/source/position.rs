@@ -274,7 +274,7 @@ pub(crate) fn discovery_position(known: &DiscoveredFiles) -> Vec<u8> {
     for (identity, read) in known.read.iter().chain(&followers) {
         // A hash is shorter without the encoding of numbers.
         let entry = (identity.to_le_bytes(), read);
-        position = postcard::to_extend(&entry, position).expect("it is a few numbers");
+        postcard::to_extend(&entry, &mut position).expect("it is a few numbers");
     }
     position
 }

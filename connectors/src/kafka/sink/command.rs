@@ -149,7 +149,7 @@ impl Reply {
 /// Never: the types contain only plain data.
 #[doc(hidden)]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("plain data encodes")
+    postcard::to_vec(value).expect("plain data encodes")
 }
 
 /// Decodes a command or a reply.

@@ -29,7 +29,7 @@ impl PrerequisiteAnswer {
     /// The bytes that the service returns.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("postcard encodes texts")
+        postcard::to_vec(self).expect("postcard encodes texts")
     }
 }
 
@@ -62,7 +62,9 @@ impl Prerequisite {
         cx: &mut SinkContext<'_>,
     ) -> Result<Answered, String> {
         match result {
-            Ok(answer) => match postcard::from_bytes(&answer).map_err(|it| it.to_string())? {
+            Ok(answer) => match postcard::from_bytes(&answer)
+                .map_err(|_| "the client's answer cannot be decoded")?
+            {
                 PrerequisiteAnswer::Start { warnings } => {
                     warnings.into_iter().for_each(|text| cx.io.warn(text));
                     Ok(Answered::Done)

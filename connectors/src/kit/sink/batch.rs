@@ -116,7 +116,7 @@ pub(crate) struct DeliveryCommand<'a> {
 
 impl<'a> DeliveryCommand<'a> {
     pub(super) fn request(self, service: &str, body: Blob) -> IoRequest {
-        let command = postcard::to_allocvec(&self).expect("postcard encodes numbers and bytes");
+        let command = postcard::to_vec(&self).expect("postcard encodes numbers and bytes");
         IoRequest::Call { service: service.to_owned(), command, body }
     }
 

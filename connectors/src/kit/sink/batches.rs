@@ -259,7 +259,7 @@ impl<F: Faults> OpenBatches<F> {
         let known = self.known(self.output_id.as_deref());
         let command =
             DeliveryCommand { batch: None, layout: &self.layout, known, memory: None, link: None };
-        let body = check.map(|it| postcard::to_allocvec(&it).expect("it has numbers and texts"));
+        let body = check.map(|it| postcard::to_vec(&it).expect("it has numbers and texts"));
         command.request(&self.batching.service, body.map(Blob::from).unwrap_or_default())
     }
 

@@ -452,7 +452,8 @@ pub struct Section<'a> {
 impl<'a> Section<'a> {
     /// The entries of each group: group, number of entries, where they are.
     pub(super) fn runs(&self) -> impl Iterator<Item = (u32, u32, Range<usize>)> + use<'a> {
-        self.runs.chunks_exact(RUN_INDEX).map(|mut run| {
+        self.runs.as_chunks::<RUN_INDEX>().0.iter().map(|run| {
+            let mut run = run.as_slice();
             let mut next = || -> Result<_, Malformed> {
                 let (group, entries) = (u32::decode(&mut run)?, u32::decode(&mut run)?);
                 let (offset, len) = (usize::decode(&mut run)?, usize::decode(&mut run)?);

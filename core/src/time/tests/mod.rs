@@ -57,8 +57,8 @@ fn a_time_is_read_from_numbers_and_from_text() {
     assert!(read("5 s").is_err_and(|it| it.starts_with("`5 s` is not a time such as 2026-")));
     // What a map in JSON has as the key of a value is a text.
     assert_eq!(read("-5"), Ok(EventTime(-5)));
-    let bytes = postcard::to_allocvec(&EventTime(-5)).expect("it has a place");
-    assert_eq!(bytes, postcard::to_allocvec(&-5_i64).expect("it has a place"));
+    let bytes = postcard::to_vec(&EventTime(-5)).expect("it has a place");
+    assert_eq!(bytes, postcard::to_vec(&-5_i64).expect("it has a place"));
     assert_eq!(postcard::from_bytes::<EventTime>(&bytes), Ok(EventTime(-5)));
 }
 

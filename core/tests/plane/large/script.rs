@@ -101,7 +101,7 @@ impl<T: Owned + Clone> Script<T> {
             little
                 .store
                 .retain(|name, _| little.snapshots[0].chain.iter().any(|it| it.name == *name));
-            let bytes = postcard::to_allocvec(&(&little.snapshots, &little.store));
+            let bytes = postcard::to_vec(&(&little.snapshots, &little.store));
             std::fs::write(&path, bytes.expect("it is plain data")).expect("the folder exists");
         }
         let bytes = std::fs::read(&path).expect("GEAR_TEST_REWRITE=1 writes a new fixture");

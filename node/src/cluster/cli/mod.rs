@@ -215,14 +215,12 @@ impl CliError {
 }
 
 /// The complete `main` of `gear-node`.
-#[must_use]
 pub fn main() -> ExitCode {
     main_with(Scheduler::default())
 }
 
 /// The complete `main` of a `gear-node` whose masters know other scheduling strategies. All nodes
 /// of a cluster that can become masters need the same ones.
-#[must_use]
 pub fn main_with(scheduler: Scheduler) -> ExitCode {
     print::tell_panics();
     let cli = Cli::try_parse().unwrap_or_else(|error| print::exit_with(&error));

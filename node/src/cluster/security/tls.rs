@@ -46,6 +46,7 @@ pub enum TlsError {
     },
 }
 
+#[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -87,7 +87,7 @@ pub(crate) async fn write<M: Serialize>(
     message: &M,
 ) -> io::Result<()> {
     let mut bytes = vec![0; 4];
-    bytes = postcard::to_extend(message, bytes).map_err(io::Error::other)?;
+    postcard::to_extend(message, &mut bytes).map_err(io::Error::other)?;
     let length = bytes.len() - 4;
     if length > MESSAGE_BYTES_MAX {
         let text = format!("a message of {length} bytes is longer than {MESSAGE_BYTES_MAX}");
@@ -115,13 +115,8 @@ pub(crate) async fn read<M: DeserializeOwned>(
     }
     let mut bytes = vec![0; length];
     from.read_exact(&mut bytes).await?;
-    let (message, rest) =
-        postcard::take_from_bytes(&bytes).map_err(|error| invalid(error.to_string()))?;
-    if rest.is_empty() {
-        Ok(Some(message))
-    } else {
-        Err(invalid("a message has unexpected bytes at its end".into()))
-    }
+    let message = postcard::from_bytes_exact(&bytes);
+    message.map(Some).map_err(|_| invalid("a message cannot be decoded".into()))
 }
 
 #[cfg(test)]

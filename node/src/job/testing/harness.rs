@@ -503,7 +503,7 @@ impl Harness {
     /// pass until a panic has used up its retries.
     fn ask(&mut self, task: TaskId, question: Question) -> Result<Vec<u8>, IoError> {
         let backoff = Backoff::new(QUESTION_BACKOFF_MIN, QUESTION_BACKOFF_MAX);
-        let pause = Some(backoff.pause(question.failures)).filter(|_| !question.is_last);
+        let pause = (!question.is_last).then_some(backoff.pause(question.failures));
         let operator = Arc::clone(&question.operator);
         let answer = self.requests.wait(task, question);
         if let Some(panic) = answer.as_ref().err().and_then(|it| JobPanic::take(&it.reason)) {

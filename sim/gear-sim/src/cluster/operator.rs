@@ -310,13 +310,13 @@ impl World<'_> {
         let now: BTreeSet<usize> = now.iter().map(|node| node.0 as usize - 1).collect();
         let damaged = |machine: usize| self.machines[machine].disk.damaged;
         let mut choices = Vec::new();
-        for machine in 0..self.machines.len() {
+        for (machine, host) in self.machines.iter().enumerate() {
             let mut next = now.clone();
             if !next.remove(&machine) {
                 next.insert(machine);
             }
             let joins = next.len() > now.len();
-            let fit = !joins || self.machines[machine].node.is_some() && !damaged(machine);
+            let fit = !joins || host.node.is_some() && !damaged(machine);
             let fits = (1..=VOTERS_WANTED_MAX).contains(&next.len()) && fit;
             if fits && has_majority(&next, damaged) {
                 // A voter whose disk is lost is the most likely one to be removed.

@@ -284,8 +284,7 @@ impl<O: Clone + Sync> Cluster<'_, O> {
         let steady = steady.map(|it| self.run_with(work, it, Scrutiny::Calls));
         steady.filter(|it| it.report.violations.is_empty()).or_else(|| {
             // A function of the test may accept any time.
-            let compared =
-                Some(run.replay.clone()).filter(|_| run.flaw() == Some(Flaw::Differs))?;
+            let compared = (run.flaw() == Some(Flaw::Differs)).then(|| run.replay.clone())?;
             let later = self.run_with(work, compared, Scrutiny::CallsOnAnotherDay);
             (later.output() != run.output()).then_some(later)
         })

@@ -117,7 +117,7 @@ impl<O: Clone + Sync> Cluster<'_, O> {
             let run = self.run(work, replay(seed), Scrutiny::Output, &options);
             keep_first(&panics, seed, run.journal.refused.first_panic());
             let report = Report { seed, ..run.report.clone() };
-            keep_first(&failed, seed, Some(run).filter(|_| !report.violations.is_empty()));
+            keep_first(&failed, seed, (!report.violations.is_empty()).then_some(run));
             report
         };
         // One failure is enough. Seeds are judged in their order, so it is always the same one.

@@ -225,7 +225,7 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
         let is_race = failure.flaw() == Some(Flaw::BadRecord) && passes_in_some_order(work);
         let mut smallest = None;
         let mut minimize = |from: &[_], mut runs: Vec<Replay>| {
-            let mut budget = Some(BUDGET_RECORDS).filter(|_| !runs.is_empty());
+            let mut budget = (!runs.is_empty()).then_some(BUDGET_RECORDS);
             minimize_by_key(from, &keys, &mut |items| {
                 // A static variable cannot be reset. The next best thing is that it holds nothing
                 // of other inputs, and not what this one leaves.

@@ -52,7 +52,7 @@ fn parse(mut stream: TcpStream) {
         let (header, _) = announced.finish().unwrap();
         frames += 1;
         assert_eq!(header.number, frames);
-        for record in payload[..len].chunks_exact(RECORD) {
+        for record in payload[..len].as_chunks::<RECORD>().0 {
             sum = sum.wrapping_add(raw::number(record));
             parsed += 1;
         }

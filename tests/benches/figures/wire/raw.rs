@@ -46,8 +46,8 @@ pub(crate) fn parse(mut stream: impl Read, size: usize) {
         let count = stream.read(&mut buffer[held..]).unwrap();
         assert!(count > 0, "records are missing");
         held += count;
-        let whole = buffer[..held].chunks_exact(RECORD);
-        let rest = whole.remainder().len();
+        let (whole, rest) = buffer[..held].as_chunks::<RECORD>();
+        let rest = rest.len();
         for record in whole {
             sum = sum.wrapping_add(number(record));
             parsed += 1;

@@ -48,8 +48,6 @@ struct Parts {
 }
 
 fn parts(store: &Path) -> Parts {
-    // Both builders use the process's default provider.
-    let _ = provider().install_default();
     let files = files(store);
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(files.ca).unwrap()).unwrap();
@@ -66,8 +64,11 @@ pub(crate) fn bare() -> f64 {
     let store = folder.path().join("store");
     make(&store);
     let Parts { roots, chain, key } = parts(&store);
-    let verifier = WebPkiClientVerifier::builder(roots).build().unwrap();
-    let config = ServerConfig::builder().with_client_cert_verifier(verifier);
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(roots, provider().into()).build().unwrap();
+    let config = ServerConfig::builder_with_provider(provider().into());
+    let config =
+        config.with_safe_default_protocol_versions().unwrap().with_client_cert_verifier(verifier);
     let mut config = config.with_single_cert(chain, key).unwrap();
     // The client does not read tickets. Closing a socket with unread data resets the connection,
     // and then the last records would be lost.
@@ -88,7 +89,9 @@ pub(crate) fn bare() -> f64 {
 /// The sending process.
 pub(crate) fn send(to: &str, store: &Path) {
     let Parts { roots, chain, key } = parts(store);
-    let config = ClientConfig::builder().with_root_certificates(roots);
+    let config = ClientConfig::builder_with_provider(provider().into());
+    let config =
+        config.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
     let config = Arc::new(config.with_client_auth_cert(chain, key).unwrap());
     let stream = TcpStream::connect(to).unwrap();
     stream.set_nodelay(true).unwrap();

@@ -408,7 +408,8 @@ fn a_job_keeps_rows_when_the_owner_takes_the_full_identity_back() {
     for is_running in [true, false] {
         let items = Items::published(&format!("taken_back_{is_running}"), "", COLUMNS);
         items.sql(&format!("UPDATE items SET name = {LARGE}"));
-        let job = Some(items.copied(&[])).filter(|_| is_running);
+        let job = items.copied(&[]);
+        let job = is_running.then_some(job);
         items.sql(&format!("BEGIN; {DEFAULT}; DELETE FROM items WHERE id = 1; {UPDATE}; COMMIT"));
         let mut job = job.unwrap_or_else(|| items.job(&[]));
         items.await_equal(&mut job);

@@ -104,9 +104,9 @@ fn sale(n: u64) -> Sale {
     Sale {
         n,
         day: ["1969-12-31", "2026-11-20"][n as usize % 2].into(),
-        id: Some(format!("ff000000-0000-4000-8000-{n:012x}")).filter(|_| n % 3 == 1),
+        id: (n % 3 == 1).then(|| format!("ff000000-0000-4000-8000-{n:012x}")),
         small: format!("-{}.05", n % 100),
-        middle: Some(format!("{}.999", 10_u64.pow(15) - 1 - n % 1_000)).filter(|_| n % 5 < 3),
+        middle: (n % 5 < 3).then(|| format!("{}.999", 10_u64.pow(15) - 1 - n % 1_000)),
         large: vec![format!("-{}.{:010}", "9".repeat(28), n % 1_000); n as usize % 3],
     }
 }

@@ -78,7 +78,7 @@ impl KeptTable {
     }
 
     pub(super) fn prefix(&self) -> Vec<u8> {
-        postcard::to_allocvec(&self.id).expect("postcard encodes a number")
+        postcard::to_vec(&self.id).expect("postcard encodes a number")
     }
 }
 

@@ -371,6 +371,6 @@ fn a_position_in_a_resync_keeps_its_encoding() {
     (position.at, position.kept.resync_mut().phase) = (0, ResyncPhase::Sweep(9));
     let stored = b"\0\0\0\0\0\0\0\0\x01\0\x01\x01\x01t\x01\0\x01\x01n\0\0\0\0\x01\0\0\0\
         \x01\0\x01\0\0\0\x01\x01\x01\x09\0\0\0\0\0\0\0";
-    assert_eq!(postcard::to_allocvec(&position).unwrap(), stored);
+    assert_eq!(postcard::to_vec(&position).unwrap(), stored);
     assert_eq!(postcard::from_bytes::<Position>(stored).unwrap().kept, position.kept);
 }

@@ -74,7 +74,7 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
     }
 
     fn set_entry(&mut self, key: &[u8], rows: &RowKeys) {
-        let bytes = postcard::to_allocvec(rows).expect("postcard encodes bytes");
+        let bytes = postcard::to_vec(rows).expect("postcard encodes bytes");
         self.out.set_state(key, (!rows.is_empty()).then_some(&bytes));
     }
 

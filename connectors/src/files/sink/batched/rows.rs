@@ -50,7 +50,7 @@ pub(crate) struct Columns {
 
 impl Columns {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        postcard::to_allocvec(self).expect("postcard encodes a schema")
+        postcard::to_vec(self).expect("postcard encodes a schema")
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
@@ -84,7 +84,7 @@ pub(super) fn as_json(schema: &[u8], file: &StagedFile<'_>) -> Result<Vec<u8>, S
     let (plan, mut text) = (typed.plan(), Vec::new());
     for row in first.iter().map(Vec::as_slice).chain(file.records.iter().copied()) {
         let row = value::decode::<serde_json::Value>(&plan, row, false);
-        text.extend(row.map_err(|error| error.to_string())?.to_string().bytes().chain([b'\n']));
+        text.extend(row.map_err(|error| error.to_string())?.to_string().bytes().chain(*b"\n"));
     }
     Ok(text)
 }

@@ -123,10 +123,7 @@ impl LsmTree {
         let manifest =
             Manifest { snapshot, groups, done, files, runs, history, has_pages, shares_keys };
         let mut bytes = header(has_pages, shares_keys).to_vec();
-        put_block(
-            &postcard::to_allocvec(&manifest).expect("invariant: it has only lists"),
-            &mut bytes,
-        );
+        put_block(&postcard::to_vec(&manifest).expect("invariant: it has only lists"), &mut bytes);
         bytes
     }
 

@@ -139,9 +139,8 @@ impl BlockIndex {
 
 /// The timer entries in a block.
 pub(super) fn timers_in(block: &[u8]) -> impl Iterator<Item = (i64, u64)> {
-    block
-        .chunks_exact(TIMER_ENTRY_BYTES)
-        .filter_map(|mut timer| <(i64, u64)>::decode(&mut timer).ok())
+    let (timers, _) = block.as_chunks::<TIMER_ENTRY_BYTES>();
+    timers.iter().filter_map(|timer| <(i64, u64)>::decode(&mut timer.as_slice()).ok())
 }
 
 /// How long SST files and their blocks are, in bytes. Both are longer if one key needs more.
@@ -314,10 +313,7 @@ impl SstWriter {
         let filter_at = bytes.len() as u64;
         put_block(filter.bytes(), &mut bytes);
         let index_at = bytes.len() as u64;
-        put_block(
-            &postcard::to_allocvec(&index).expect("invariant: it has only lists"),
-            &mut bytes,
-        );
+        put_block(&postcard::to_vec(&index).expect("invariant: it has only lists"), &mut bytes);
         bytes.shrink_to_fit();
         index.entries.shrink_to_fit();
         let (len, crc) = (bytes.len() as u64, crc32c::crc32c(&bytes));

@@ -78,7 +78,7 @@ fn the_position_of_a_mirror_keeps_its_encoding() {
     let end =
         b"\x01\x00\x01\x01\x01\x03\x00\x02id\x01\x00\x01\x01\x01a\x01\x00\x00\x02\x01b\x03\x00\x00\
         \x01\x00\x01\x02\x01\x02\x00\x00\x05\x00\x00\x00\x00\x00";
-    let stored = postcard::to_allocvec(&kept).unwrap();
+    let stored = postcard::to_vec(&kept).unwrap();
     assert!(stored.ends_with(end), "{stored:x?}");
     assert_eq!(postcard::from_bytes::<KeptTables>(&stored).unwrap(), *kept);
     let without = postcard::from_bytes::<KeptTables>(&stored[..stored.len() - end.len()]);
