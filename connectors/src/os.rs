@@ -8,10 +8,7 @@ use gear_core::effect::IoError;
 
 use crate::driver::Registry;
 use crate::fs::local::LocalFiles;
-pub use crate::fs::local::{
-    ALL_OPEN_FILES_MAX, IoPerformer, LISTED_FILES_MAX, OPEN_FILES_MAX, is_unread, perform,
-    set_owner,
-};
+pub use crate::fs::local::{OPEN_FILES_MAX, is_unread, perform, set_owner};
 
 /// Local files and the clients of the built-in drivers, for a source that runs without a job.
 ///

@@ -93,7 +93,7 @@ impl<T> Polled<T> {
     }
 
     /// True if a poll can bring it further.
-    pub fn is_woken(&self) -> bool {
+    pub(crate) fn is_woken(&self) -> bool {
         self.signal.is_set.load(Ordering::Acquire)
     }
 

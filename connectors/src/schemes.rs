@@ -19,7 +19,8 @@ use crate::fs::local::{Claims, find};
 use crate::fs::{SYSTEMS, index_of, io_error, readers, subject, system_of};
 use crate::services::{Answer, Services};
 
-pub use crate::fs::{AnyPerformer, Capabilities, Tell, capabilities};
+pub(crate) use crate::fs::Tell;
+pub use crate::fs::{AnyPerformer, capabilities};
 
 /// How long the caller waits for a list of files. Most lists are there by then.
 const LIST_WAIT: Duration = Duration::from_millis(20);

@@ -30,10 +30,6 @@ pub struct Services {
     threads: BTreeMap<(TaskId, String), Sender<Call>>,
 }
 
-// As in the releases. A client that panics does so on its own thread.
-impl std::panic::UnwindSafe for Services {}
-impl std::panic::RefUnwindSafe for Services {}
-
 impl Services {
     pub(crate) const fn new(registry: Registry) -> Self {
         Self { registry, threads: BTreeMap::new() }

@@ -237,7 +237,7 @@ pub enum Fault {
 
 impl Fault {
     /// The bugs that spoil what an operator has restored, or what it saves.
-    pub const OF_RESTORED: [Self; 8] = [
+    pub(crate) const OF_RESTORED: [Self; 8] = [
         Self::PassBeforeClock,
         Self::ForgetEmitted,
         Self::ForgetEarlyCounts,

@@ -1,6 +1,6 @@
 //! Reads bytes as the body of a request for a savepoint.
 
-use gear_node::api::bodies::savepoint;
+use gear_node::decoders::savepoint;
 
 /// Reads and checks the body. A valid name is one part of a path.
 pub fn run(bytes: &[u8]) {

@@ -1,6 +1,6 @@
 //! Reads bytes as the body of a submission.
 
-use gear_node::api::bodies::submission;
+use gear_node::decoders::submission;
 
 /// Reads and checks the body. A valid one must survive writing and reading.
 pub fn run(bytes: &[u8]) {

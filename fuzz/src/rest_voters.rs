@@ -1,6 +1,6 @@
 //! Reads bytes as the body of a change of the voters.
 
-use gear_node::api::bodies::voting;
+use gear_node::decoders::voting;
 
 /// Reads and checks the body. Each voter must have an address.
 pub fn run(bytes: &[u8]) {

@@ -1,6 +1,6 @@
 //! Snapshots as a node shows their entries, without the types of the job.
 
-use gear_node::api::types::state_of_object;
+use gear_node::decoders::state_of_object;
 
 /// Reads the bytes as if their checksum were right. Their beginning also serves as a key.
 pub fn run(bytes: &[u8]) {

@@ -53,9 +53,6 @@ mod runtime;
 /// Needs the feature `server`.
 #[cfg(feature = "server")]
 pub use cluster::cli;
-#[cfg(feature = "server")]
-#[doc(hidden)]
-pub use cluster::{api, binaries, client, gossip, metrics, security, server};
 #[doc(inline)]
 pub use gear_core as core;
 #[doc(inline)]
@@ -77,12 +74,12 @@ pub use runtime::drivers::store;
 pub use runtime::metrics::{Counter, Gauge, Histogram, Sample, counter, gauge, histogram};
 pub use runtime::quarantine::refused::RefusedRecords;
 
-/// The processes of jobs: how a worker launches and watches them, and what such a process does.
+/// The decoders of untrusted input, for the fuzz targets.
+#[cfg(feature = "server")]
 #[doc(hidden)]
-pub mod child {
-    #[cfg(feature = "server")]
-    pub use crate::cluster::supervisor::{ChildInfo, ChildState, ChildTable, DescribeError};
-    pub use crate::job::process::{Description, JobOption, Outline};
+pub mod decoders {
+    pub use crate::cluster::api::bodies::{savepoint, submission, voting};
+    pub use crate::dashboard::state::state_of_object;
 }
 
 /// Everything that the author of a job needs, for one `use` line.

@@ -98,7 +98,7 @@ pub struct Lender<'de>(Option<&'de Arena>);
 impl<'de> Lender<'de> {
     /// Leaks each text. `Source::decode_again` needs it, because its record may outlive the source.
     /// The engine gets there only through a source of the job that wraps another one.
-    pub const LEAKING: Self = Self(None);
+    pub(crate) const LEAKING: Self = Self(None);
 
     /// A copy of the text.
     pub fn text(self, text: &str) -> &'de str {

@@ -57,7 +57,7 @@ pub const WAITED_PER_TURN: std::time::Duration = std::time::Duration::from_milli
 pub const PASSED_PER_TURN: u64 = 8 * 1_024 * 1_024;
 /// A task that looks for new files keeps reading this many if they are quiet. Of the others it
 /// remembers how far it has read them, in about 30 bytes each, and continues when they have grown.
-/// It forgets a file that the listing lacks, so [`crate::os::LISTED_FILES_MAX`] bounds them.
+/// It forgets a file that the listing lacks, so `LISTED_FILES_MAX` bounds them.
 /// The unit tests have fewer files.
 pub const FOLLOWED_FILES_KEPT: usize = if cfg!(test) { 20 } else { 100_000 };
 /// How much of a file is read again to find the number of a malformed line. Beyond that the message

@@ -73,7 +73,7 @@ pub fn staged_path(path: &Path) -> PathBuf {
 }
 
 /// Syncs the folder that has the name of this file or folder.
-pub fn sync_name(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
     File::open(folder_of(path))?.sync_all()
 }
 

@@ -31,7 +31,7 @@ pub(crate) use performer::{subject, system_of};
 pub const ONCE: u64 = u64::MAX;
 
 /// Shows a notice to the user.
-pub type Tell = fn(Notice);
+pub(crate) type Tell = fn(Notice);
 
 /// Carries out the requests of sinks, one after the other. It blocks.
 pub(crate) type Performer = Box<dyn FnMut(&IoRequest) -> Result<(), IoError> + Send + Sync>;

@@ -11,10 +11,6 @@ use super::{Performer, SYSTEMS, Tell, index_of};
 /// Carries out requests for any path, one after the other.
 pub struct AnyPerformer(Vec<Performer>);
 
-// As in the releases. After a panic, as after an error, a request may or may not have taken effect.
-impl std::panic::UnwindSafe for AnyPerformer {}
-impl std::panic::RefUnwindSafe for AnyPerformer {}
-
 impl fmt::Debug for AnyPerformer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AnyPerformer").finish_non_exhaustive()

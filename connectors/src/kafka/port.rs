@@ -226,13 +226,13 @@ impl Batch {
     ///
     /// A topic that is deleted and made again has another id. A consumer gives the id before the
     /// first record of the topic, or together with it. Clusters before Kafka 2.8 have no ids.
-    pub fn set_topic_ids(&mut self, ids: BTreeMap<String, String>) {
+    pub(crate) fn set_topic_ids(&mut self, ids: BTreeMap<String, String>) {
         self.topic_ids = ids;
     }
 
     /// The ids of topics that are new or were not given for this request yet.
     #[must_use]
-    pub const fn topic_ids(&self) -> &BTreeMap<String, String> {
+    pub(crate) const fn topic_ids(&self) -> &BTreeMap<String, String> {
         &self.topic_ids
     }
 
@@ -274,7 +274,7 @@ impl Batch {
     }
 
     /// Largest record in bytes: Kafka's lengths are signed 32-bit numbers.
-    pub const RECORD_BYTES_MAX: usize = i32::MAX as usize;
+    pub(crate) const RECORD_BYTES_MAX: usize = i32::MAX as usize;
 
     /// The total size of its records in bytes.
     #[must_use]

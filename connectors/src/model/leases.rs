@@ -144,7 +144,8 @@ impl ModelDisk {
 
     /// How many files the current process of an HDFS has open for writing.
     #[must_use]
-    pub fn open_files(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn open_files(&self) -> usize {
         let Some(leases) = &self.leases else { return 0 };
         leases.writers.keys().filter(|(process, _)| *process == leases.process).count()
     }

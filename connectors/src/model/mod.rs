@@ -128,7 +128,8 @@ impl ModelDisk {
     }
 
     /// Appends to a file as most loggers do, so that a crash can lose these bytes.
-    pub fn append_unsynced(&mut self, path: &str, bytes: &[u8]) {
+    #[cfg(test)]
+    pub(crate) fn append_unsynced(&mut self, path: &str, bytes: &[u8]) {
         if !self.names.contains_key(path) {
             self.put(path, []);
         }
@@ -200,22 +201,26 @@ impl ModelDisk {
 
     /// The disk is full after this many more bytes. The write that fills it is written as far as it
     /// fits.
-    pub const fn set_room(&mut self, bytes: u64) {
+    #[cfg(test)]
+    pub(crate) const fn set_room(&mut self, bytes: u64) {
         self.capacity = self.written.saturating_add(bytes);
     }
 
     /// The `nth` request, counted from 1, fails without any effect.
-    pub fn fail_at(&mut self, nth: u64, kind: IoErrorKind) {
+    #[cfg(test)]
+    pub(crate) fn fail_at(&mut self, nth: u64, kind: IoErrorKind) {
         self.faults.insert(nth, kind);
     }
 
     /// After this many more requests, one is carried out but fails, because its answer is lost.
-    pub const fn lose_answer_in(&mut self, requests: u64) {
+    #[cfg(test)]
+    pub(crate) const fn lose_answer_in(&mut self, requests: u64) {
         self.loses_answer_in = Some(requests);
     }
 
     /// Sets whether the disk answers.
-    pub const fn set_available(&mut self, available: bool) {
+    #[cfg(test)]
+    pub(crate) const fn set_available(&mut self, available: bool) {
         self.available = available;
     }
 
@@ -309,7 +314,7 @@ impl ModelDisk {
     /// Carries out a request of a sink.
     ///
     /// # Errors
-    /// The error of a real disk, or one that [`Self::fail_at`] or [`Self::set_room`] has caused.
+    /// The error of a real disk, or one that `fail_at` or `set_room` has caused.
     pub fn perform(&mut self, request: &IoRequest) -> Result<(), IoError> {
         self.requests += 1;
         if let Some(kind) = self.faults.remove(&self.requests) {

@@ -13,10 +13,10 @@ use crate::time::{Duration, Time};
 /// How long an app master waits for the wanted number of executors, and for reports of executors
 /// that may already run tasks. Then it continues with those that it has. A process starts in much
 /// less than a second, so this time is for workers that are overloaded or gone.
-pub const EXECUTORS_WAIT: Duration = Duration::from_secs(10);
+pub(crate) const EXECUTORS_WAIT: Duration = Duration::from_secs(10);
 /// How long the tasks of a lost executor wait for its replacement. Then the remaining executors
 /// take them. A live worker starts a process in less time.
-pub const REPLACEMENT_WAIT: Duration = Duration::from_secs(1);
+pub(crate) const REPLACEMENT_WAIT: Duration = Duration::from_secs(1);
 
 /// The executors of an app. Each task belongs to a seat, and each executor takes a seat.
 #[derive(Clone, Debug)]
@@ -227,12 +227,6 @@ pub(crate) const fn seat_among(task: TaskId, parallelism: u32, seats: usize) -> 
     number_of(task, parallelism, seats) % seats
 }
 
-/// The seat of a task whose processor's parallelism is not a multiple of the number of seats.
-#[must_use]
-pub const fn seat_of(task: TaskId, seats: usize) -> usize {
-    seat_among(task, 1, seats)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -290,7 +284,6 @@ mod tests {
         assert_eq!(places(&fleet)[..3], [1, 2, 5]);
         fleet.seat_again();
         assert_eq!(places(&fleet)[..3], [2, 5, 1]);
-        assert_eq!(seat_of(TaskId { processor: ProcessorId(1), index: 4 }, 3), 2);
     }
 
     #[test]

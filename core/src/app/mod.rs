@@ -37,19 +37,21 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use fleet::seat_among;
-pub use fleet::{EXECUTORS_WAIT, REPLACEMENT_WAIT, seat_of};
+pub(crate) use fleet::{EXECUTORS_WAIT, seat_among};
 pub use job::{SourceError, plan_job};
-pub use master::{AppMaster, AppTimer};
+pub use master::AppMaster;
+#[cfg(test)]
+pub(crate) use master::AppTimer;
 pub use outcome::{AppProgress, Failure, OpenEpoch, Outcome};
-pub use previous_runs::{EarlierRuns, FindOutput, NextRun, RerunRefusal};
-pub use regions::{
-    FIRST_OUTAGE_MAX, FIRST_RETRIES_MAX, OUTAGE_BACKOFF_MAX, OUTAGE_MAX, RETRY_BACKOFF_MAX,
-    RETRY_BACKOFF_MIN, TASK_RETRIES_MAX,
+pub use previous_runs::{EarlierRuns, NextRun, RerunRefusal};
+#[cfg(test)]
+pub(crate) use regions::{
+    FIRST_OUTAGE_MAX, OUTAGE_BACKOFF_MAX, RETRY_BACKOFF_MAX, TASK_RETRIES_MAX,
 };
 pub use replays::{QuarantineReply, QuarantineRequest, QuarantineResult};
-pub use savepoints::SavepointResult;
-pub use scale::{RescaleResult, changed_parallelism, changed_version};
+pub(crate) use savepoints::SavepointResult;
+pub(crate) use scale::RescaleResult;
+pub use scale::{changed_parallelism, changed_version};
 
 pub use crate::checkpoint::plan::{self, AppPlan, Guarantee, Placement, ProcessorPlan};
 pub use crate::metrics::Stage;

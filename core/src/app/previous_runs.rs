@@ -65,7 +65,7 @@ pub enum RerunRefusal {
 }
 
 /// Returns a visible output file of the sinks with these sink states, if there is one.
-pub type FindOutput<'a> =
+pub(crate) type FindOutput<'a> =
     &'a mut dyn FnMut(&[&[u8]], &mut dyn Files) -> Result<Option<String>, IoError>;
 
 impl EarlierRuns {

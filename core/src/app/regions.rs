@@ -15,16 +15,16 @@ use crate::time::{Duration, Time};
 /// progress. With the waits between them, the tries take more than four minutes, in which a person
 /// can make room on a disk or a server can be started again. Then the masters hear of an outage.
 /// They end the app if its program has never worked. Otherwise the app tries again, but less often.
-pub const TASK_RETRIES_MAX: u32 = 16;
+pub(crate) const TASK_RETRIES_MAX: u32 = 16;
 /// How often a region is deployed again if the app has not committed any epoch. A wrong argument is
 /// the likely reason, and its user waits for an answer. The tries take three seconds.
-pub const FIRST_RETRIES_MAX: u32 = 5;
+pub(crate) const FIRST_RETRIES_MAX: u32 = 5;
 /// The longest time for which a task may fail in each try before the app fails. A disk that is full
 /// on a Friday evening can then get room on the Monday after it.
-pub const OUTAGE_MAX: Duration = Duration::from_secs(3 * 24 * 3_600);
+pub(crate) const OUTAGE_MAX: Duration = Duration::from_secs(3 * 24 * 3_600);
 /// The longest time for which an app waits for a server if it has not committed any epoch, because
 /// the address may be wrong, or if it is to stop.
-pub const FIRST_OUTAGE_MAX: Duration = Duration::from_secs(600);
+pub(crate) const FIRST_OUTAGE_MAX: Duration = Duration::from_secs(600);
 /// After this many failures of a region in a row, the executor of the failed task is replaced,
 /// because something may be wrong with its node. The first try on the same executor is cheaper.
 /// This happens once for all regions. The masters count each replacement, too, so there must be
@@ -37,12 +37,12 @@ const _: () = assert!(
 );
 /// Wait before a region is deployed again after its first failure. It doubles with each further
 /// one.
-pub const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Longest wait before one of the first [`TASK_RETRIES_MAX`] tries.
-pub const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(30);
+pub(crate) const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// Longest wait before a later try. Each try reads the state of the region's tasks again, and an
 /// app should still continue soon after a long outage.
-pub const OUTAGE_BACKOFF_MAX: Duration = Duration::from_secs(240);
+pub(crate) const OUTAGE_BACKOFF_MAX: Duration = Duration::from_secs(240);
 const _: () = assert!(
     FORGOTTEN_AFTER.as_secs() > OUTAGE_BACKOFF_MAX.as_secs() + BUSY_MAX.as_secs(),
     "a task that fails in each try does so again within this time"

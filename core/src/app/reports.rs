@@ -18,7 +18,7 @@ use crate::time::Time;
 
 /// An app master's side of its conversation with the masters.
 #[derive(Clone, Debug)]
-pub struct MasterReports {
+pub(crate) struct MasterReports {
     app: AppId,
     term: AppTerm,
     number: u64,
@@ -40,7 +40,7 @@ pub struct MasterReports {
 
 /// A change that new orders have brought.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OrderChange {
+pub(crate) enum OrderChange {
     /// Another app master has a higher term: this one has to exit.
     Superseded,
     /// The user wants something else, for example that the app stops.
@@ -58,7 +58,7 @@ pub enum OrderChange {
 impl MasterReports {
     /// The first report is due at once.
     #[must_use]
-    pub const fn new(app: AppId, term: AppTerm) -> Self {
+    pub(crate) const fn new(app: AppId, term: AppTerm) -> Self {
         Self {
             app,
             term,
@@ -77,12 +77,12 @@ impl MasterReports {
 
     /// When [`Self::report`] is due.
     #[must_use]
-    pub const fn next_timeout(&self) -> Time {
+    pub(crate) const fn next_timeout(&self) -> Time {
         self.due
     }
 
     /// The report that is to be sent to every master now.
-    pub fn report(&mut self, now: Time) -> AppReport {
+    pub(crate) fn report(&mut self, now: Time) -> AppReport {
         self.number += 1;
         self.due = now + HEARTBEAT_INTERVAL;
         AppReport {
@@ -97,24 +97,24 @@ impl MasterReports {
     }
 
     /// Gives up an executor: the masters end and replace it.
-    pub fn give_up(&mut self, executor: ExecutorId) {
+    pub(crate) fn give_up(&mut self, executor: ExecutorId) {
         if self.lost.insert(executor) {
             self.due = Time::ZERO;
         }
     }
 
     /// Something has happened of which the masters should know soon.
-    pub const fn hurry(&mut self) {
+    pub(crate) const fn hurry(&mut self) {
         self.due = Time::ZERO;
     }
 
     /// Sets the last committed epoch.
-    pub const fn committed(&mut self, epoch: Epoch) {
+    pub(crate) const fn committed(&mut self, epoch: Epoch) {
         self.committed = epoch;
     }
 
     /// The app has ended.
-    pub fn ended(&mut self, outcome: AppOutcome) {
+    pub(crate) fn ended(&mut self, outcome: AppOutcome) {
         if self.outcome.is_none() {
             self.outcome = Some(match outcome {
                 AppOutcome::Failed { reason } => AppOutcome::Failed { reason: shortened(reason) },
@@ -126,18 +126,18 @@ impl MasterReports {
 
     /// True if the last orders name this executor.
     #[must_use]
-    pub fn has_executor(&self, executor: ExecutorId) -> bool {
+    pub(crate) fn has_executor(&self, executor: ExecutorId) -> bool {
         self.grants.contains_key(&executor)
     }
 
     /// Why the app has fewer executors than it wants; empty if it has all.
     #[must_use]
-    pub fn waiting(&self) -> &str {
+    pub(crate) fn waiting(&self) -> &str {
         &self.waiting
     }
 
     /// Takes orders of the masters. Orders that are old, or for another app, change nothing.
-    pub fn orders(&mut self, orders: AppOrders, out: &mut Vec<OrderChange>) {
+    pub(crate) fn orders(&mut self, orders: AppOrders, out: &mut Vec<OrderChange>) {
         let stamp = (orders.term, orders.number);
         if orders.app != self.app || self.obeyed.is_some_and(|obeyed| stamp <= obeyed) {
             return;

@@ -65,12 +65,18 @@ impl<F: Faults> AppMaster<F> {
 
     /// Makes a savepoint of the next epoch. [`Self::savepoints_made`] returns the result under `id`
     /// within [`SAVEPOINT_DEADLINE`](crate::limits::SAVEPOINT_DEADLINE).
-    pub fn make_savepoint(&mut self, now: Time, id: u64, name: String, out: &mut Vec<Effect>) {
+    pub(crate) fn make_savepoint(
+        &mut self,
+        now: Time,
+        id: u64,
+        name: String,
+        out: &mut Vec<Effect>,
+    ) {
         self.savepoints.begin_savepoint(now, id, name, self.stage(), out);
     }
 
     /// The savepoints that were finished or have failed since the last call.
-    pub fn savepoints_made(&mut self) -> Vec<SavepointResult> {
+    pub(crate) fn savepoints_made(&mut self) -> Vec<SavepointResult> {
         self.savepoints.take_made()
     }
 

@@ -26,7 +26,7 @@ pub(super) const MAKING: u64 = 2;
 const BEGINNING: u64 = 3;
 
 /// The result of the savepoint that was requested under this number.
-pub type SavepointResult = (u64, Result<Epoch, String>);
+pub(crate) type SavepointResult = (u64, Result<Epoch, String>);
 
 /// The savepoints that an app master makes or starts from.
 #[derive(Clone, Debug, Default)]

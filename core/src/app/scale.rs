@@ -40,7 +40,7 @@ use crate::time::{Time, millis, seconds};
 
 /// The result of the change that was requested under this number: the first epoch with the new
 /// parallelism.
-pub type RescaleResult = (u64, Result<Epoch, String>);
+pub(crate) type RescaleResult = (u64, Result<Epoch, String>);
 
 /// Why an app that ends does not get another parallelism.
 pub(super) const ENDS: &str = "the app has ended, or is being stopped: when it has ended, the same \

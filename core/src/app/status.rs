@@ -108,7 +108,7 @@ impl<F: Faults> AppMaster<F> {
     /// as proof that a program works. So the epoch of a savepoint counts only if the app has
     /// finished with it.
     #[must_use]
-    pub fn committed_by_app(&self) -> Epoch {
+    pub(crate) fn committed_by_app(&self) -> Epoch {
         let Some(run) = &self.run else { return Epoch(0) };
         let committed = run.coordinator.committed();
         let is_copied = run.found_savepoint && committed == run.found.epoch;

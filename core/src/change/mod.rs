@@ -13,9 +13,7 @@ mod request;
 mod versions;
 
 pub use declared::{Declaration, DeclaredChange, Reconciliation};
-pub use plan::{
-    ChangePlan, DescribedJob, SavedStates, StreamTypes, UpdateFacts, UpdateScope, plan,
-};
+pub use plan::{ChangePlan, DescribedJob, StreamTypes, UpdateFacts, UpdateScope, plan};
 pub use refusal::ChangeRefusal;
 pub use request::ChangeRequest;
 pub use versions::{Version, Versions};

@@ -18,6 +18,5 @@ pub use coordinator::Coordinator;
 pub use log::{Log, LogError, LogEvent};
 pub use quarantine::QuarantineIndex;
 pub use record::{EpochRecord, Identity, Record, TaskKey};
-pub use recovery::RecoveryError;
 pub(crate) use requests::LANES;
 pub use retention::Retention;

@@ -91,7 +91,7 @@ impl RestoreHooks {
 
     /// Sets what a sink keeps of its own state once the output of the sink state is visible. By
     /// default, this is what it would continue for another app.
-    pub fn set_forget(&mut self, uid: String, forget: Arc<ForgetFn>) {
+    pub(crate) fn set_forget(&mut self, uid: String, forget: Arc<ForgetFn>) {
         self.forget.insert(uid, forget);
     }
 

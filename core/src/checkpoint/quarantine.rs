@@ -75,7 +75,7 @@ impl QuarantineIndex {
     /// True if the records of this object have left, even if the index has forgotten when. False if
     /// it has [forgotten the attempt](Self::forget_attempts).
     #[must_use]
-    pub fn is_out(&self, object: &str) -> bool {
+    pub(crate) fn is_out(&self, object: &str) -> bool {
         let Some((by, epoch)) = parse_name(object) else { return false };
         let forgotten = self.kept.get(by).is_some_and(|span| epoch <= span.behind);
         forgotten || self.left(object).is_some()
@@ -117,7 +117,7 @@ impl QuarantineIndex {
     /// Forgets the attempts of which nothing is left, and for which `is_over` is true. It gets the
     /// name of the attempt's last object, and is true if no later epoch can name an object of this
     /// attempt. Such an object would count again.
-    pub fn forget_attempts(&mut self, is_over: impl Fn(&str) -> bool) {
+    pub(crate) fn forget_attempts(&mut self, is_over: impl Fn(&str) -> bool) {
         // Without their entries, the objects of these attempts would count under the empty name.
         if self.kept.contains_key("") {
             return;

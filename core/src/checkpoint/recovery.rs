@@ -172,7 +172,7 @@ pub fn deploy(
 ///
 /// # Errors
 /// [`RecoveryError::Inconsistent`] if the shape of the record differs from that of the plan.
-pub fn redeploy(
+pub(crate) fn redeploy(
     record: &EpochRecord,
     plan: &AppPlan,
 ) -> Result<Vec<TaskDeployment>, RecoveryError> {
@@ -186,7 +186,7 @@ pub fn redeploy(
 
 /// The tasks of every processor of the plan, as they were at an epoch that was committed with other
 /// numbers of tasks. Those processors for which `keeps` is true and that have as many tasks as then
-/// get their own parts, as [`redeploy`] gives them, so that some of these tasks can continue while
+/// get their own parts, as `redeploy` gives them, so that some of these tasks can continue while
 /// others start. The tasks of the others share what there is, as after [`deploy`].
 ///
 /// # Errors

@@ -164,7 +164,7 @@ impl Retention {
     }
 
     /// The record with this number says that tasks are about to be deployed.
-    pub fn attempted(&mut self, number: LogNumber) {
+    pub(crate) fn attempted(&mut self, number: LogNumber) {
         self.stale.push(number);
     }
 
@@ -203,7 +203,7 @@ impl Retention {
     /// The floor for the next epoch's record. When that record is committed, [`EPOCHS_RETAINED`]
     /// epochs are kept, and records with lower numbers can be deleted.
     #[must_use]
-    pub fn next_floor(&self) -> LogNumber {
+    pub(crate) fn next_floor(&self) -> LogNumber {
         let oldest = self.kept.values().rev().take(EPOCHS_RETAINED - 1).next_back();
         oldest.map(|kept| kept.number).unwrap_or_default()
     }
@@ -211,13 +211,13 @@ impl Retention {
     /// Keeps the quarantine of the epoch that is being copied as a savepoint, if there is one. Its
     /// record does not name these objects, so the copy would lack what is deleted before the store
     /// has listed them.
-    pub fn keep_quarantine_of(&mut self, copied: Option<Epoch>) {
+    pub(crate) fn keep_quarantine_of(&mut self, copied: Option<Epoch>) {
         self.copied = copied;
     }
 
     /// Forgets what is deleted, in the index of the epoch that is about to be appended. `parts` are
     /// those of its tasks, by their folders, and `last` is the highest attempt of any task.
-    pub fn forget_deleted(
+    pub(crate) fn forget_deleted(
         &mut self,
         aside: &mut QuarantineIndex,
         last: Attempt,
@@ -239,7 +239,7 @@ impl Retention {
 
     /// An epoch has committed. Deletes what is below its floor, except what epochs in flight need:
     /// the epochs from `oldest_base` on, and the objects in `named`.
-    pub fn handle_committed<'a>(
+    pub(crate) fn handle_committed<'a>(
         &mut self,
         number: LogNumber,
         record: &EpochRecord,

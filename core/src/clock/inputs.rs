@@ -67,7 +67,7 @@ impl InputClock {
 
     /// A clock that begins at this time. It stays there until every channel has sent something.
     #[must_use]
-    pub fn starting_at(channels: usize, clock: EventTime) -> Self {
+    pub(crate) fn starting_at(channels: usize, clock: EventTime) -> Self {
         let silent = ChannelClock { watermark: EventTime::MIN, state: ChannelActivity::Active };
         Self {
             channels: alloc::vec![silent; channels],
@@ -161,7 +161,8 @@ impl InputClock {
     /// The last watermark of a channel; [`EventTime::MIN`] if it has not sent any,
     /// [`EventTime::MAX`] if it has ended.
     #[must_use]
-    pub fn watermark_of(&self, channel: usize) -> EventTime {
+    #[cfg(test)]
+    pub(crate) fn watermark_of(&self, channel: usize) -> EventTime {
         match self.channels[channel] {
             ChannelClock { state: ChannelActivity::Ended, .. } => EventTime::MAX,
             ChannelClock { watermark, .. } => watermark,

@@ -102,7 +102,7 @@ impl JobArguments {
 
     /// Sets the parallelism, and sets or removes the range of executors.
     #[must_use]
-    pub fn with_size(mut self, parallelism: u32, range: Option<ExecutorRange>) -> Self {
+    pub(crate) fn with_size(mut self, parallelism: u32, range: Option<ExecutorRange>) -> Self {
         self.0
             .retain(|it| !matches!(it.meaning, ArgumentKind::Parallelism | ArgumentKind::Range(_)));
         let mut words = vec![format!("--parallelism={parallelism}")];
@@ -172,7 +172,7 @@ impl JobArguments {
 
     /// Gives these operators other numbers of tasks.
     #[must_use]
-    pub fn with_tasks(self, tasks: &BTreeMap<String, u32>) -> Self {
+    pub(crate) fn with_tasks(self, tasks: &BTreeMap<String, u32>) -> Self {
         let is_replaced = |it: &JobArgument| match &it.meaning {
             ArgumentKind::TasksOf(names) => {
                 matches!(&names[..], [name] if tasks.contains_key(name))

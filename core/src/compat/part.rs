@@ -39,7 +39,7 @@ impl AppSpec {
 
     /// The same version with other arguments of the job.
     #[must_use]
-    pub fn with_arguments(&self, arguments: Vec<String>) -> Self {
+    pub(crate) fn with_arguments(&self, arguments: Vec<String>) -> Self {
         let (before, _) =
             self.arguments.split_at(self.arguments.len() - self.job_arguments().len());
         let arguments = before.iter().cloned().chain(arguments).collect();

@@ -15,7 +15,7 @@ pub struct FoundEpoch {
 
 /// What the versions of an app before it have left. All versions use the same commit log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct EarlierVersions {
+pub(crate) struct EarlierVersions {
     /// The last one that has committed an epoch of its own.
     pub worked: Option<AppId>,
     /// Their last epoch, with which the app begins.
@@ -25,7 +25,7 @@ pub struct EarlierVersions {
 impl EarlierVersions {
     /// Adds the next version, and returns whether it has worked. An app that continues reports the
     /// epoch that it has found, so it has worked only if it reports a later one.
-    pub fn add(&mut self, app: AppId, committed: Epoch) -> bool {
+    pub(crate) fn add(&mut self, app: AppId, committed: Epoch) -> bool {
         let has_worked = committed > self.epoch;
         if has_worked {
             *self = Self { worked: Some(app), epoch: committed };

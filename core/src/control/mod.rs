@@ -18,12 +18,13 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-pub use autoscaling::{
-    AutoscaledApp, AutoscalingStatus, Decision, Demand, ExecutorRange, ScalingAllowance,
-};
-pub use earlier::{EarlierVersions, FoundEpoch};
-pub use health::{Complaint, HealthMessage, HealthStatus, RemovalReason};
-pub use quorum::{Position, QuorumContent, QuorumMessage, VoteClaim};
+pub(crate) use autoscaling::ScalingAllowance;
+pub use autoscaling::{AutoscaledApp, AutoscalingStatus, Decision, Demand, ExecutorRange};
+pub(crate) use earlier::{EarlierVersions, FoundEpoch};
+pub(crate) use health::{Complaint, HealthMessage};
+pub use health::{HealthStatus, RemovalReason};
+pub use quorum::Position;
+pub(crate) use quorum::{QuorumContent, QuorumMessage, VoteClaim};
 
 use crate::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId, TaskId,

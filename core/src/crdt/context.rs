@@ -37,7 +37,7 @@ impl Context {
     }
 
     /// Treats every write of a lower term as known.
-    pub fn raise_floor(&mut self, floor: MasterTerm) -> bool {
+    pub(crate) fn raise_floor(&mut self, floor: MasterTerm) -> bool {
         let rises = floor > self.floor;
         if rises {
             self.floor = floor;

@@ -7,16 +7,14 @@
 //!
 //! | lattice | join |
 //! |---|---|
-//! | [`Max`] | the greater |
-//! | [`Register`] | the later stamp; of equal stamps the greater value |
+//! | `Max` | the greater |
+//! | `Register` | the later stamp; of equal stamps the greater value |
 //! | [`Map`] | key by key; a key never leaves |
-//! | [`Removable`] | key by key; what was removed stays removed |
+//! | `Removable` | key by key; what was removed stays removed |
 //! | [`Numbered`] | key by key; keys are given away once, and what was removed stays removed |
-//! | [`GrowOnlyCounter`], [`Counter`] | actor by actor the greater |
-//! | [`VersionVector`] | actor by actor the greater |
+//! | `VersionVector` | actor by actor the greater |
 
 mod context;
-mod counter;
 mod map;
 mod max;
 mod numbered;
@@ -28,13 +26,13 @@ mod version;
 pub(crate) mod laws;
 
 pub use context::Context;
-pub use counter::{Counter, GrowOnlyCounter};
 pub use map::Map;
-pub use max::Max;
+pub(crate) use max::Max;
 pub use numbered::Numbered;
-pub use register::{Register, Stamp};
-pub use removable::Removable;
-pub use version::VersionVector;
+pub(crate) use register::Register;
+pub use register::Stamp;
+pub(crate) use removable::Removable;
+pub(crate) use version::VersionVector;
 
 /// A value with a join that is commutative, associative and idempotent.
 pub trait Lattice {

@@ -11,7 +11,7 @@ use super::Lattice;
 /// The number of the last known event for each actor. Events are numbered from 1 without gaps.
 /// Actors without known events are not in the map.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct VersionVector<A: Ord>(BTreeMap<A, u64>);
+pub(crate) struct VersionVector<A: Ord>(BTreeMap<A, u64>);
 
 impl<A: Ord> Default for VersionVector<A> {
     fn default() -> Self {
@@ -22,17 +22,12 @@ impl<A: Ord> Default for VersionVector<A> {
 impl<A: Ord> VersionVector<A> {
     /// The last known event of `actor`; 0 if none is known.
     #[must_use]
-    pub fn get(&self, actor: &A) -> u64 {
+    pub(crate) fn get(&self, actor: &A) -> u64 {
         self.0.get(actor).copied().unwrap_or(0)
     }
 
-    /// Every actor with a known event.
-    pub fn iter(&self) -> impl Iterator<Item = (&A, u64)> {
-        self.0.iter().map(|(actor, number)| (actor, *number))
-    }
-
     /// Records that all events of `actor` up to `number` are known; returns true if some were not.
-    pub fn advance(&mut self, actor: A, number: u64) -> bool {
+    pub(crate) fn advance(&mut self, actor: A, number: u64) -> bool {
         if number <= self.get(&actor) {
             return false;
         }
@@ -41,7 +36,7 @@ impl<A: Ord> VersionVector<A> {
     }
 
     /// Forgets actors for which `keep` is false.
-    pub fn retain(&mut self, mut keep: impl FnMut(&A) -> bool) {
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&A) -> bool) {
         self.0.retain(|actor, _| keep(actor));
     }
 

@@ -253,7 +253,7 @@ impl Graph {
 
     /// The pairs of tasks that the channels of an edge connect: (sender's index, receiver's index).
     /// Empty if a processor is missing.
-    pub fn channels_of_edge(&self, edge: &Edge) -> impl Iterator<Item = (u32, u32)> + use<> {
+    pub(crate) fn channels_of_edge(&self, edge: &Edge) -> impl Iterator<Item = (u32, u32)> + use<> {
         let parallelism = |id| self.processor(id).map_or(0, |processor| processor.parallelism);
         edge.channels(parallelism(edge.from), parallelism(edge.to))
     }
@@ -266,7 +266,7 @@ impl Graph {
     }
 
     /// Every pair of tasks that a channel joins, as (sender, receiver).
-    pub fn joined_tasks(&self) -> impl Iterator<Item = (TaskId, TaskId)> {
+    pub(crate) fn joined_tasks(&self) -> impl Iterator<Item = (TaskId, TaskId)> {
         joined_tasks(&self.edges, move |id| self.processor(id).map_or(0, |it| it.parallelism))
     }
 

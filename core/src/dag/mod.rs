@@ -8,13 +8,17 @@ pub mod part;
 pub mod scale;
 pub mod validate;
 
-pub use diff::{GraphDiff, diff};
+pub use diff::diff;
 pub use explain::{explain_dot, explain_text};
-pub use graph::{Cycle, Edge, Graph, Kind, Partitioner, Port, Processor};
+#[cfg(test)]
+pub(crate) use graph::Cycle;
+pub use graph::{Edge, Graph, Kind, Partitioner, Port, Processor};
 pub(crate) use graph::{LATE_OUTPUT, TABLE_INPUT};
 pub use part::{PartError, part};
-pub use scale::{ScaleError, fit_to_range, scale};
-pub use validate::{GraphError, GraphWarning, validate, warnings};
+pub(crate) use scale::ScaleError;
+pub use scale::{fit_to_range, scale};
+pub(crate) use validate::GraphError;
+pub use validate::{GraphWarning, validate, warnings};
 
 #[cfg(test)]
 mod tests;

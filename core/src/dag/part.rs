@@ -65,7 +65,7 @@ fn sources(graph: &Graph, of: ProcessorId) -> impl Iterator<Item = InputEdge<'_>
 /// True if a processor reads and writes the same streams in two graphs. Otherwise its tasks cannot
 /// resume from one to the other.
 #[must_use]
-pub fn has_same_streams(old: (&Graph, ProcessorId), new: (&Graph, ProcessorId)) -> bool {
+pub(crate) fn has_same_streams(old: (&Graph, ProcessorId), new: (&Graph, ProcessorId)) -> bool {
     sources(old.0, old.1).eq(sources(new.0, new.1))
         && written(old.0, old.1) == written(new.0, new.1)
 }

@@ -10,7 +10,7 @@ use crate::limits::{KEY_GROUPS_MAX, PROCESSORS_MAX};
 
 /// Longest uid in bytes. It is a part of a file name, and most file systems allow 255 bytes for
 /// that.
-pub const UID_BYTES_MAX: usize = 128;
+pub(crate) const UID_BYTES_MAX: usize = 128;
 
 /// A reason why a graph cannot run.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

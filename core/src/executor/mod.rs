@@ -42,7 +42,7 @@ use crate::task::error::TaskError;
 use crate::task::{Task, TaskOptions, World};
 use crate::time::Time;
 pub use prepared::PreparedState;
-pub use watch::{SlowTurn, TurnWatch};
+pub use watch::TurnWatch;
 
 use ends::ChannelEnds;
 use inherited::{DeploymentShape, InheritedLayout};
@@ -302,7 +302,7 @@ impl<F: Faults> Executor<F> {
     }
 
     /// A channel has delivered something other than what was sent, so the task that reads it fails.
-    pub fn fail_channel(&mut self, channel: ChannelId, reason: &str, fx: &mut Vec<Effect>) {
+    pub(crate) fn fail_channel(&mut self, channel: ChannelId, reason: &str, fx: &mut Vec<Effect>) {
         if let Some((task, _)) = self.receivers.get(channel) {
             self.tasks[task].task.fail(String::from(reason), fx);
         }

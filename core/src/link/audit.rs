@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 /// Bytes that the frame of a barrier carries after the barrier.
-pub const AUDIT_BYTES: usize = 24;
+pub(crate) const AUDIT_BYTES: usize = 24;
 
 /// Counts of the frames since the last barrier. Barriers themselves do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl Audit {
     }
 
     /// Takes the counts from the end of a payload; none if it is too short.
-    pub fn split_from(payload: &mut Vec<u8>) -> Option<Self> {
+    pub(crate) fn split_from(payload: &mut Vec<u8>) -> Option<Self> {
         let at = payload.len().checked_sub(AUDIT_BYTES)?;
         let mut figures = payload[at..].as_chunks().0.iter().copied().map(u64::from_le_bytes);
         let audit =

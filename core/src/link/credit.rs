@@ -8,7 +8,7 @@
 //!
 //! How long records wait is decided by the sender, which gets receipts for that. So the window is
 //! as large as it may be. Only for a sender without receipts, it is the number of bytes that
-//! the task processes in [`CHANNEL_IN_FLIGHT_TARGET`].
+//! the task processes in `CHANNEL_IN_FLIGHT_TARGET`.
 //!
 //! Credit is sent in parts of the window, and not after each batch. Credit that was granted but not
 //! sent yet counts as in flight.
@@ -25,6 +25,7 @@ use crate::limits::{
     CHANNEL_WINDOW_BYTES_MAX, CHANNEL_WINDOW_BYTES_MIN,
 };
 use crate::time::{Duration, Time};
+#[cfg(test)]
 use alloc::boxed::Box;
 
 /// The window of a channel on the receiving side.
@@ -217,7 +218,8 @@ pub struct ReceiverFigures {
 /// Why the counts of a channel's two sides contradict each other. This is a defect of Gear.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the credit of a channel is not conserved: {what}")]
-pub struct CreditError {
+#[cfg(test)]
+pub(crate) struct CreditError {
     /// The rule that does not hold.
     pub what: &'static str,
     /// The counts of the sender.
@@ -231,7 +233,8 @@ pub struct CreditError {
 ///
 /// # Errors
 /// [`CreditError`] if credit was lost, or if there is more than was granted.
-pub fn check_credit(
+#[cfg(test)]
+pub(crate) fn check_credit(
     sender: &SenderFigures,
     receiver: &ReceiverFigures,
 ) -> Result<(), Box<CreditError>> {

@@ -2,7 +2,7 @@
 //! versions both can read.
 //!
 //! The side that dials sends a [`Hello`]. The side that listens checks it with
-//! [`AcceptRules::judge`]. It answers with a [`Welcome`], or with a [`Refusal`], and then closes
+//! `AcceptRules::judge`. It answers with a [`Welcome`], or with a [`Refusal`], and then closes
 //! the connection. Until then, nothing else is read.
 
 use core::fmt;
@@ -148,7 +148,7 @@ impl Refusal {
 
 /// What the side that listens knows about a peer that says hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PeerStanding {
+pub(crate) enum PeerStanding {
     /// It is expected.
     Known,
     /// It is not known.
@@ -159,7 +159,7 @@ pub enum PeerStanding {
 
 /// The rules by which the side that listens accepts peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AcceptRules {
+pub(crate) struct AcceptRules {
     /// The versions that it supports: [`VERSIONS`].
     pub versions: Versions,
     /// The cluster.
@@ -177,7 +177,7 @@ impl AcceptRules {
     ///
     /// # Errors
     /// The [`Refusal`] that has to be sent before the connection is closed.
-    pub fn judge(&self, hello: &Hello, standing: PeerStanding) -> Result<Welcome, Refusal> {
+    pub(crate) fn judge(&self, hello: &Hello, standing: PeerStanding) -> Result<Welcome, Refusal> {
         let (here, there) = (self.versions, hello.versions);
         let Some(version) = here.common(there) else {
             return Err(Refusal::Versions { here, there });

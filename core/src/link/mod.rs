@@ -17,13 +17,13 @@
 //! * **Numbers.** Frames are numbered for each channel and attempt, and all other messages
 //!   together, from 1. The link keeps everything that is not acknowledged, and each batch stays in
 //!   the buffer that the task has filled. On a new connection, each side first says what it has
-//!   received ([`wire::stream::kind::LINK_RESUME`]), and the other side continues from there. A
+//!   received (`kind::LINK_RESUME`), and the other side continues from there. A
 //!   number that has already arrived is dropped and counted. If a number is missing, the link ends
 //!   with an error.
 //! * **Lives.** Each side draws a session when it starts. If a side meets another session than
 //!   before, it has lost the peer, because the restarted process does not know what it was told
 //!   before.
-//! * **Time.** A side that has nothing to send sends a sign of life every [`HEARTBEAT_INTERVAL`]. A
+//! * **Time.** A side that has nothing to send sends a sign of life every `HEARTBEAT_INTERVAL`. A
 //!   connection that is silent for a few of these is dialled again. A peer that is silent for
 //!   [`GRACE`] is lost for good, unless a call of the job holds it up. After a refusal or a
 //!   goodbye, the peer is lost at once.
@@ -47,8 +47,6 @@
 //! could drop by number what they already have, if the task computes the same again. If it does
 //! not, the receivers would need the order in which it had read its inputs. No link knows this
 //! order, so such a task would still take its region with it.
-//!
-//! [`wire::stream::kind::LINK_RESUME`]: crate::wire::stream::kind::LINK_RESUME
 
 pub mod audit;
 pub mod credit;
@@ -67,8 +65,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
-pub use credit::{CreditError, ReceiverFigures, SenderFigures, check_credit};
-pub use error::{LinkError, LostReason};
+#[cfg(test)]
+pub(crate) use credit::check_credit;
+pub use credit::{ReceiverFigures, SenderFigures};
+pub(crate) use error::{LinkError, LostReason};
 
 use crate::control::Peer;
 use crate::fault::{Fault, Faults, NoFaults, Rare};
@@ -309,14 +309,14 @@ impl<F: Faults> Link<F> {
     /// Sets how large the windows of the channels on which this side receives can get, in bytes.
     /// The limit is at least [`CHANNEL_WINDOW_BYTES_MIN`], and at most
     /// [`CHANNEL_WINDOW_BYTES_MAX`].
-    pub fn limit_windows(&mut self, most: usize) {
+    pub(crate) fn limit_windows(&mut self, most: usize) {
         let most = most.clamp(CHANNEL_WINDOW_BYTES_MIN, CHANNEL_WINDOW_BYTES_MAX);
         self.incoming.limit_windows(most as u64);
     }
 
     /// True if so much waits for the peer's acknowledgement that tasks should send no more for now.
     #[must_use]
-    pub fn is_crowded(&self) -> bool {
+    pub(crate) fn is_crowded(&self) -> bool {
         self.outgoing.is_crowded()
     }
 

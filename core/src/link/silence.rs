@@ -12,12 +12,12 @@ use crate::time::{Duration, Time};
 
 impl<F: Faults> Link<F> {
     /// The peer has a watchdog, which [`Self::wants_pulse`] uses from now on.
-    pub fn has_pulse(&mut self) {
+    pub(crate) fn has_pulse(&mut self) {
         self.asked.get_or_insert(Time::ZERO);
     }
 
     /// True if the peer is silent, so that the driver should ask its watchdog now.
-    pub fn wants_pulse(&mut self, now: Time) -> bool {
+    pub(crate) fn wants_pulse(&mut self, now: Time) -> bool {
         let is_due = !self.lost && self.asks_at().is_some_and(|at| at <= now);
         if is_due {
             self.asked = Some(now);

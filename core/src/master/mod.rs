@@ -21,7 +21,6 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use duties::{HeardWorkers, LeaderMemory};
-pub use quorum::QuorumMessage;
 use quorum::{
     Formation, Quorum, QuorumConfig, QuorumEffect, QuorumInput, QuorumRole, UpdateNumber,
     VotersError,

@@ -153,7 +153,7 @@ impl State {
 
     /// Whether [`State::done`] contains this request.
     #[must_use]
-    pub fn has_done(&self, request: RequestId) -> bool {
+    pub(crate) fn has_done(&self, request: RequestId) -> bool {
         self.done.iter().any(|(_, done)| *done.get() == request)
     }
 

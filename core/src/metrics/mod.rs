@@ -43,11 +43,11 @@ pub(crate) const OPEN_REQUESTS: &str = "open_questions";
 /// Its requests that the service has answered.
 pub(crate) const ANSWERED_REQUESTS: &str = "answered_requests";
 /// The metric of a task whose state is in an LSM tree that says how many bytes that has.
-pub const STATE_STORED_BYTES: &str = "state_stored_bytes";
+pub(crate) const STATE_STORED_BYTES: &str = "state_stored_bytes";
 /// The metric that says how many sorted runs there are.
-pub const STATE_LAYERS: &str = "state_layers";
+pub(crate) const STATE_LAYERS: &str = "state_layers";
 /// The metric that counts the keys that a task has looked up in its LSM tree.
-pub const STATE_LOADS: &str = "state_loads";
+pub(crate) const STATE_LOADS: &str = "state_loads";
 /// The metric that says for how many microseconds the records of a task have waited for state.
 pub const STATE_WAITED: &str = "state_waited_microseconds";
 

@@ -19,8 +19,8 @@ use crate::api::sink::{Sink, SinkTask};
 use crate::api::source::Source;
 
 pub(crate) use encoding::EncodingReader;
+pub use playback::Playback;
 pub(crate) use playback::position_of;
-pub use playback::{Playback, PlaybackReader};
 pub(crate) use recording::RecordedItem;
 pub use recording::Recording;
 pub(crate) use replaceable::SourceOrStandIn;
@@ -46,7 +46,7 @@ impl Record for EncodedRecord {
 }
 
 /// A reader of encoded records.
-pub type AnyReader = Box<dyn Source<Out = EncodedRecord>>;
+pub(crate) type AnyReader = Box<dyn Source<Out = EncodedRecord>>;
 pub(crate) type AnyWriter = Box<dyn Sink<In = EncodedRecord>>;
 pub(crate) type NewReader = Arc<dyn Fn() -> AnyReader + Send + Sync>;
 /// Creates the writer of a task; with `true`, the one for a job that runs at most once.

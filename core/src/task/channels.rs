@@ -49,7 +49,7 @@ impl<F: Faults> Task<F> {
 
     /// The output channels, by slot.
     #[must_use]
-    pub fn output_channels(&self) -> &[ChannelId] {
+    pub(crate) fn output_channels(&self) -> &[ChannelId] {
         &self.outgoing
     }
 

@@ -52,9 +52,9 @@ use error::TaskError;
 use input::InputGate;
 use lsm::SpillingState;
 use pace::SourcePace;
+pub use quarantine::decode_with_layouts as decode_quarantine_with_layouts;
 pub use quarantine::{
-    QuarantineGroup, QuarantinePolicy, decode as decode_quarantine,
-    decode_with_layouts as decode_quarantine_with_layouts, encode as encode_quarantine,
+    QuarantineGroup, QuarantinePolicy, decode as decode_quarantine, encode as encode_quarantine,
 };
 use reads::RestoreReads;
 use replay::ReplayQueue;

@@ -31,13 +31,13 @@ pub const MAGIC: u8 = b'G';
 /// The version that is written.
 pub const VERSION: u8 = 1;
 /// The versions that are read: this one, and the one before it as soon as there is one.
-pub const VERSIONS_READ: RangeInclusive<u8> = 1..=VERSION;
+pub(crate) const VERSIONS_READ: RangeInclusive<u8> = 1..=VERSION;
 /// Bytes of a header.
 pub const HEADER_BYTES: usize = 52;
 /// Longest payload: a batch that was almost full when the largest record came.
-pub const PAYLOAD_BYTES_MAX: usize = RECORD_BYTES_MAX + BATCH_BYTES;
+pub(crate) const PAYLOAD_BYTES_MAX: usize = RECORD_BYTES_MAX + BATCH_BYTES;
 /// Longest payload of a frame that is not a batch: the payload of a barrier.
-pub const CONTROL_BYTES_MAX: usize = 64;
+pub(crate) const CONTROL_BYTES_MAX: usize = 64;
 
 /// The place of the checksum in the header. It covers everything before it, and the payload.
 const CRC_AT: usize = 48;

@@ -83,7 +83,7 @@ pub fn encode_item(
 
 /// The header for the frame of an item; see [`encode_item`].
 #[must_use]
-pub fn header_of(
+pub(crate) fn header_of(
     channel: ChannelId,
     attempt: Attempt,
     number: u64,
@@ -106,7 +106,7 @@ pub fn header_of(
 
 /// The payload of an item that is not a batch.
 #[must_use]
-pub fn short_payload(item: &Item) -> ArrayVec<u8, CONTROL_BYTES_MAX> {
+pub(crate) fn short_payload(item: &Item) -> ArrayVec<u8, CONTROL_BYTES_MAX> {
     let mut payload = ArrayVec::new();
     match item {
         Item::Watermark(watermark) => payload.extend(watermark.0.to_le_bytes()),
@@ -151,7 +151,7 @@ pub fn item_of(header: &FrameHeader, payload: &[u8], buffer: Vec<u8>) -> Result<
 ///
 /// # Errors
 /// As for [`item_of`].
-pub fn item_from(header: &FrameHeader, payload: Vec<u8>) -> Result<Item, ItemError> {
+pub(crate) fn item_from(header: &FrameHeader, payload: Vec<u8>) -> Result<Item, ItemError> {
     if header.kind != FrameKind::Batch {
         return item_of(header, &payload, Vec::new());
     }

@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 /// The version that is written.
 pub const VERSION: u16 = 1;
 /// The versions that are read: this one, and the one before it as soon as there is one.
-pub const VERSIONS_READ: RangeInclusive<u16> = 1..=VERSION;
+pub(crate) const VERSIONS_READ: RangeInclusive<u16> = 1..=VERSION;
 /// Bytes before the content.
 pub const HEADER_BYTES: usize = 8;
 

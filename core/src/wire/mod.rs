@@ -13,6 +13,6 @@ pub mod message;
 pub mod stream;
 
 pub use frame::{FrameError, FrameHeader, FrameKind};
-pub use item::{ItemError, encode_item, item_of};
-pub use message::{MessageError, decode_message, encode_message, message_kind};
+pub use item::{encode_item, item_of};
+pub use message::{decode_message, encode_message, message_kind};
 pub use stream::{Decoder, StreamError, WireEntry};

@@ -3,7 +3,7 @@
 //! | bytes | what |
 //! |---|---|
 //! | 0 | [`frame::MAGIC`](MAGIC): a frame, which says itself how long it is |
-//! | 0 | [`MESSAGE_MAGIC`]: a message |
+//! | 0 | `MESSAGE_MAGIC`: a message |
 //! | 1..5 | its length |
 //! | 5.. | the message, as [`encode_message`] writes it |
 //!
@@ -22,9 +22,9 @@ use crate::wire::frame::{
 use crate::wire::message::{MessageError, encode_message};
 
 /// The first byte of a message.
-pub const MESSAGE_MAGIC: u8 = b'M';
+pub(crate) const MESSAGE_MAGIC: u8 = b'M';
 /// Bytes in front of a message.
-pub const MESSAGE_HEAD_BYTES: usize = 5;
+pub(crate) const MESSAGE_HEAD_BYTES: usize = 5;
 
 /// The kinds of messages on connections, as their headers contain them.
 pub mod kind {
@@ -37,13 +37,13 @@ pub mod kind {
     /// A [`ControlMessage`](crate::control::ControlMessage).
     pub const CONTROL: u16 = 4;
     /// The first message on a new connection of a link: what has arrived before.
-    pub const LINK_RESUME: u16 = 5;
+    pub(crate) const LINK_RESUME: u16 = 5;
     /// What has arrived on a link. It is also the sign of life.
-    pub const LINK_ACKNOWLEDGE: u16 = 6;
+    pub(crate) const LINK_ACKNOWLEDGE: u16 = 6;
     /// A numbered [`Message`](crate::message::Message) on a link.
     pub const LINK_MESSAGE: u16 = 7;
     /// The end of a link. Nothing follows, and no further connection is accepted.
-    pub const LINK_GOODBYE: u16 = 8;
+    pub(crate) const LINK_GOODBYE: u16 = 8;
     /// Asks whether the peer of a control connection is alive.
     pub const PING: u16 = 9;
     /// The answer to a ping.
@@ -209,7 +209,7 @@ impl Decoder {
 
     /// True if [`next`](Self::next) returns a frame without more input.
     #[must_use]
-    pub fn has_frame(&self) -> bool {
+    pub(crate) fn has_frame(&self) -> bool {
         let DecoderStage::Frame { announced, payload } = &self.stage else { return false };
         payload.len() == announced.len()
     }

@@ -32,7 +32,7 @@ use crate::time::{Duration, Time};
 
 /// If a process still runs this long after it was told to exit, the worker kills it again and shows
 /// a notice.
-pub const KILL_PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const KILL_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The identity of a worker, and the resources that it offers.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,11 +17,6 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     [format!("{{\n  \"crc32c\": \"{sum:08x}\",").as_bytes(), fields].concat()
 }
 
-/// True unless a release has written this text, or a person has removed its checksum.
-pub(crate) fn has_checksum(text: &[u8]) -> bool {
-    without_space(text).starts_with(BEGIN)
-}
-
 /// The value in a text.
 ///
 /// # Errors
@@ -66,7 +61,7 @@ mod tests {
         let released = serde_json::to_string(&stored).unwrap();
         for (text, is_checked) in [(indented, true), (released, false)] {
             assert_eq!(decode::<Stored>(text.as_bytes()).as_ref(), Ok(&stored));
-            assert_eq!(has_checksum(text.as_bytes()), is_checked);
+            assert_eq!(without_space(text.as_bytes()).starts_with(BEGIN), is_checked);
         }
     }
 }

@@ -18,7 +18,9 @@ use tokio::time::timeout;
 use url::{Position, Url};
 
 use crate::cluster::security::tls::{self, TlsError};
-use crate::cluster::types::errors::{Code, Problem};
+#[cfg(test)]
+use crate::cluster::types::errors::Code;
+use crate::cluster::types::errors::Problem;
 use crate::cluster::types::{HOP_HEADER, STALE_HEADER};
 
 /// Time limit for connecting.
@@ -77,12 +79,12 @@ pub enum ClientError {
 
 /// A token. Its debug output hides the secret.
 #[derive(Clone)]
-pub struct Token(String);
+pub(crate) struct Token(String);
 
 impl Token {
     /// The token of this text.
     #[must_use]
-    pub fn new(text: &str) -> Self {
+    pub(crate) fn new(text: &str) -> Self {
         Self(text.trim().to_owned())
     }
 }
@@ -95,7 +97,7 @@ impl std::fmt::Debug for Token {
 
 /// A pool of connections that clients share.
 #[derive(Clone, Debug)]
-pub struct Http {
+pub(crate) struct Http {
     inner: reqwest::Client,
     tls: bool,
 }
@@ -105,7 +107,7 @@ impl Http {
     ///
     /// # Errors
     /// If the authorities' certificates cannot be used.
-    pub fn new(authority: Option<&Path>) -> Result<Self, TlsError> {
+    pub(crate) fn new(authority: Option<&Path>) -> Result<Self, TlsError> {
         let inner = reqwest::Client::builder()
             .tls_backend_preconfigured(tls::client(authority)?)
             .connect_timeout(CONNECT_TIME_MAX)
@@ -120,7 +122,7 @@ impl Http {
     /// A client of the node that serves REST at `HOST:PORT`, with or without a scheme. If there are
     /// several of them, separated by commas, it uses the first that can be reached.
     #[must_use]
-    pub fn at(&self, at: &str, token: Option<Token>) -> Client {
+    pub(crate) fn at(&self, at: &str, token: Option<Token>) -> Client {
         let scheme = if self.tls { "https" } else { "http" };
         let node = |at: &str| {
             let base = match at.split_once("://") {
@@ -178,7 +180,7 @@ impl Nodes {
 
 /// Sends requests to a node.
 #[derive(Clone, Debug)]
-pub struct Client {
+pub(crate) struct Client {
     http: reqwest::Client,
     nodes: Arc<Nodes>,
     token: Option<Token>,
@@ -195,31 +197,31 @@ pub struct Client {
 impl Client {
     /// Marks the requests as forwarded by another node.
     #[must_use]
-    pub fn hopping(self) -> Self {
+    pub(crate) fn hopping(self) -> Self {
         Self { hops: true, ..self }
     }
 
     /// Sets the time limit for an answer.
     #[must_use]
-    pub fn within(self, time: Duration) -> Self {
+    pub(crate) fn within(self, time: Duration) -> Self {
         Self { within: Some(time), ..self }
     }
 
     /// Sets the `Idempotency-Key`: a request that is repeated with the same key takes effect once.
     #[must_use]
-    pub fn keyed(self, key: String) -> Self {
+    pub(crate) fn keyed(self, key: String) -> Self {
         Self { key: Some(key), ..self }
     }
 
     /// The address of the node.
     #[must_use]
-    pub fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         &self.nodes.current().at
     }
 
     /// Whether an answer since the last call may be out of date: then the masters have no leader.
     #[must_use]
-    pub fn take_staleness(&self) -> bool {
+    pub(crate) fn take_staleness(&self) -> bool {
         self.is_stale.swap(false, Ordering::Relaxed)
     }
 
@@ -240,12 +242,12 @@ impl Client {
     }
 
     /// Sends a GET request.
-    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         self.json(self.request(Method::GET, path)).await
     }
 
     /// Sends a POST request.
-    pub async fn post<T: DeserializeOwned>(
+    pub(crate) async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &(impl Serialize + Sync),
@@ -254,7 +256,7 @@ impl Client {
     }
 
     /// Sends a PUT request.
-    pub async fn put<T: DeserializeOwned>(
+    pub(crate) async fn put<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &(impl Serialize + Sync),
@@ -263,12 +265,12 @@ impl Client {
     }
 
     /// Sends a DELETE request.
-    pub async fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+    pub(crate) async fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
         self.json(self.request(Method::DELETE, path)).await
     }
 
     /// Sends a HEAD request; tells whether the resource exists.
-    pub async fn has(&self, path: &str) -> Result<bool, ClientError> {
+    pub(crate) async fn has(&self, path: &str) -> Result<bool, ClientError> {
         let response = self.send(self.request(Method::HEAD, path)).await?;
         match response.status() {
             StatusCode::NOT_FOUND => Ok(false),
@@ -285,7 +287,7 @@ impl Client {
     }
 
     /// Uploads a file. `sent` is called with the number of bytes of each part that was read.
-    pub async fn send_file<T: DeserializeOwned>(
+    pub(crate) async fn send_file<T: DeserializeOwned>(
         &self,
         path: &str,
         file: &Path,
@@ -309,7 +311,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`]; an error of `take` becomes [`ClientError::Taken`].
-    pub async fn receive(
+    pub(crate) async fn receive(
         &self,
         path: &str,
         mut take: impl FnMut(&[u8]) -> Result<(), String> + Send,
@@ -325,7 +327,7 @@ impl Client {
     }
 
     /// Begins to download data, and returns it in parts.
-    pub async fn stream(
+    pub(crate) async fn stream(
         &self,
         path: &str,
     ) -> Result<impl Stream<Item = Result<Bytes, ClientError>> + Send, ClientError> {
@@ -473,7 +475,8 @@ pub(crate) fn with_parameter(path: &str, name: &str, value: Option<&str>) -> Str
 
 /// The code of the problem with which a cluster refused a request; none for other errors.
 #[must_use]
-pub fn code(error: &ClientError) -> Option<Code> {
+#[cfg(test)]
+pub(crate) fn code(error: &ClientError) -> Option<Code> {
     match error {
         ClientError::Problem(problem) => Some(problem.code),
         _ => None,

@@ -1,19 +1,19 @@
 //! What the nodes of a cluster need and its jobs do not: all of the feature `server`.
 
-pub mod api;
-pub mod binaries;
+pub(crate) mod api;
+pub(crate) mod binaries;
 mod checked_json;
 pub mod cli;
-pub mod client;
+pub(crate) mod client;
 mod disk;
-pub mod gossip;
+pub(crate) mod gossip;
 mod logs;
-pub mod metrics;
+pub(crate) mod metrics;
 mod os;
 #[cfg(test)]
 mod reference_tests;
-pub mod security;
-pub mod server;
+pub(crate) mod security;
+pub(crate) mod server;
 pub(crate) mod supervisor;
-pub mod types;
+pub(crate) mod types;
 mod version;

@@ -1,9 +1,4 @@
 //! The last records of a sink as JSON.
-#![cfg_attr(
-    not(feature = "server"),
-    allow(unreachable_pub, reason = "only a node exports the types of REST")
-)]
-
 use gear_core::tail::TailRecord;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +7,7 @@ use super::activity::moment;
 /// The last records that have reached a sink. Their epoch may not have committed yet.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct SinkOutput {
+pub(crate) struct SinkOutput {
     /// At most 20, the newest first.
     pub records: Vec<OutputRecord>,
 }
@@ -20,7 +15,7 @@ pub struct SinkOutput {
 /// A record that has reached a sink.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct OutputRecord {
+pub(crate) struct OutputRecord {
     /// The index of the sink's task.
     pub task: u32,
     /// When the task got it, in microseconds since 1970.

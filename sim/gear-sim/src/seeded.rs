@@ -1,7 +1,7 @@
 //! Bugs that can be put into the engine and its connectors, to show that the simulators find them,
 //! and what the engine does where it has a choice.
 //!
-//! All simulations run the same engine, which is compiled for [`Seeded`]. It asks at run time which
+//! All simulations run the same engine, which is compiled for `Seeded`. It asks at run time which
 //! bug its thread has, so that no bug and no test needs to compile another engine.
 
 use std::cell::Cell;
@@ -56,7 +56,7 @@ std::thread_local! {
 
 /// Gives the engine the bug that [`with`] has set for this thread, if any.
 #[derive(Clone, Copy, Debug)]
-pub struct Seeded;
+pub(crate) struct Seeded;
 
 impl host::Faults for Seeded {
     const COMPARES_TABLES: bool = true;

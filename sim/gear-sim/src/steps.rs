@@ -37,11 +37,11 @@ impl CommitStep {
 }
 
 /// How often a process was lost after one step, and the next process after another one.
-pub type Pairs = BTreeMap<(CommitStep, CommitStep), u64>;
+pub(crate) type Pairs = BTreeMap<(CommitStep, CommitStep), u64>;
 
 /// Notes after which steps processes are lost.
 #[derive(Clone, Debug, Default)]
-pub struct Crashes {
+pub(crate) struct Crashes {
     /// The last step of the present process.
     last: Option<CommitStep>,
     /// The last step of the process before it.
@@ -53,17 +53,17 @@ pub struct Crashes {
 impl Crashes {
     /// The last step of the present process.
     #[must_use]
-    pub const fn last(&self) -> Option<CommitStep> {
+    pub(crate) const fn last(&self) -> Option<CommitStep> {
         self.last
     }
 
     /// The process has come this far.
-    pub const fn reached(&mut self, step: CommitStep) {
+    pub(crate) const fn reached(&mut self, step: CommitStep) {
         self.last = Some(step);
     }
 
     /// The process is lost.
-    pub fn crashed(&mut self) {
+    pub(crate) fn crashed(&mut self) {
         if let (Some(before), Some(last)) = (self.before, self.last) {
             *self.pairs.entry((before, last)).or_default() += 1;
         }
@@ -71,7 +71,7 @@ impl Crashes {
     }
 
     /// The process has ended by itself.
-    pub const fn ended(&mut self) {
+    pub(crate) const fn ended(&mut self) {
         self.before = None;
         self.last = None;
     }
@@ -122,7 +122,7 @@ pub enum Party {
 pub type Blow = (ChangeStep, Party);
 
 /// How often a process was hit at each step of a change.
-pub type Blows = BTreeMap<Blow, u64>;
+pub(crate) type Blows = BTreeMap<Blow, u64>;
 
 /// All steps of a change to another version, each with every process that exists then.
 pub const OF_VERSIONS: &[Blow] = &[

@@ -67,7 +67,8 @@ impl Fault {
     /// True if the writer that met this error can still be used, because only the name node was
     /// unreachable or not ready.
     #[must_use]
-    pub fn spares_the_writer(&self) -> bool {
+    #[cfg(any(test, feature = "hdfs"))]
+    pub(crate) fn spares_the_writer(&self) -> bool {
         !matches!(self, Self::Late { .. } | Self::Transfer(_)) && self.may_pass()
     }
 

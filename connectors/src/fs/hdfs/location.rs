@@ -73,7 +73,8 @@ impl Location {
     ///
     /// # Errors
     /// The errors of [`Self::parse`].
-    pub fn parse_folder(url: &str) -> Result<Self, IoError> {
+    #[cfg(any(test, feature = "hdfs"))]
+    pub(crate) fn parse_folder(url: &str) -> Result<Self, IoError> {
         if let Some((path, options)) = url.split_once('?') {
             let reason = format!(
                 "the option `{options}` is unknown; set options of HDFS in the configuration files \

@@ -42,7 +42,7 @@ use write_back::WriteBack;
 pub const OPEN_FILES_MAX: usize = 64;
 /// How many files all drivers of a process keep open, apart from one of each. A process can usually
 /// have 1,024, and each thread has a driver.
-pub const ALL_OPEN_FILES_MAX: usize = 512;
+pub(crate) const ALL_OPEN_FILES_MAX: usize = 512;
 /// The exit status of a program that a closed pipe has ended, as shells show it: 128 + SIGPIPE.
 const BROKEN_PIPE: i32 = 141;
 /// How many bytes are copied at a time.
@@ -50,7 +50,7 @@ const COPY_BYTES: usize = 256 * 1_024;
 /// How many files are remembered that `stat` has seen. The unit tests have fewer files.
 const SEEN_MAX: usize = if cfg!(test) { 100 } else { 100_000 };
 /// How many files one pattern may match. Their positions have to fit into an epoch's record.
-pub const LISTED_FILES_MAX: usize = 1_000_000;
+pub(crate) const LISTED_FILES_MAX: usize = 1_000_000;
 
 /// Reads local files, for sources.
 ///
@@ -72,7 +72,7 @@ pub(crate) struct LocalFiles {
 
 /// Carries out the requests of sinks, in the order of the calls.
 #[derive(Debug, Default)]
-pub struct IoPerformer {
+pub(crate) struct IoPerformer {
     open: Handles,
     /// Staged files whose names are durable. Their folder need not be synced at every barrier.
     named: BTreeSet<String>,
@@ -443,7 +443,7 @@ impl IoPerformer {
     ///
     /// # Errors
     /// [`IoError`]; the request may or may not have taken effect.
-    pub fn perform(&mut self, request: &IoRequest) -> Result<(), IoError> {
+    pub(crate) fn perform(&mut self, request: &IoRequest) -> Result<(), IoError> {
         match request {
             IoRequest::Write { path, offset, bytes } => self.write(path, *offset, bytes),
             IoRequest::Sync { path } => self.sync(path),

@@ -21,7 +21,7 @@ use crate::kafka::settings::ClientSettings;
 pub const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a starting job waits for a topic that does not exist. A new topic is known to all
 /// brokers within this time.
-pub const TOPIC_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const TOPIC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a request to the cluster; it is then sent again.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A client that has known no broker for this long is replaced.

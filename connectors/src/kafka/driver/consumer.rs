@@ -53,7 +53,7 @@ const BROKEN_MAX: Duration = Duration::from_secs(60);
 
 /// Creates consumers based on librdkafka.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct RdConsumers;
+pub(crate) struct RdConsumers;
 
 impl Consumers for RdConsumers {
     fn partitions(

@@ -16,8 +16,8 @@ mod topic_settings;
 
 use gear_core::api::driver::{Client, Driver};
 
-pub use connection::{START_TIMEOUT, TOPIC_TIMEOUT};
-pub use consumer::RdConsumers;
+pub use connection::START_TIMEOUT;
+pub(crate) use consumer::RdConsumers;
 pub(crate) use producer::Producers;
 
 use super::port::{CONSUMERS, Consumers};

@@ -106,12 +106,13 @@ impl Log {
 
     /// The epoch of the leader.
     #[must_use]
-    pub const fn leader_epoch(&self) -> u32 {
+    #[cfg(test)]
+    pub(crate) const fn leader_epoch(&self) -> u32 {
         self.leader_epoch
     }
 
     /// Another broker becomes the leader.
-    pub const fn move_leader(&mut self) {
+    pub(crate) const fn move_leader(&mut self) {
         self.leader_epoch += 1;
     }
 
@@ -124,7 +125,7 @@ impl Log {
 
     /// The same, but only records before the offset `before`.
     #[must_use]
-    pub fn read_before(
+    pub(crate) fn read_before(
         &self,
         before: u64,
         from: u64,
@@ -151,7 +152,7 @@ impl Log {
     /// The first record with this timestamp or a later one, among all records or only committed
     /// ones.
     #[must_use]
-    pub fn first_at(&self, timestamp: i64, committed: bool) -> Option<u64> {
+    pub(crate) fn first_at(&self, timestamp: i64, committed: bool) -> Option<u64> {
         let end = if committed { self.stable() } else { self.end() };
         let slots = (self.start..end).zip(&self.slots);
         slots
@@ -171,7 +172,8 @@ impl Log {
     }
 
     /// A broker with a shorter log becomes the leader: all records from this offset on are lost.
-    pub fn lose_from(&mut self, offset: u64) {
+    #[cfg(test)]
+    pub(crate) fn lose_from(&mut self, offset: u64) {
         self.slots.truncate(offset.saturating_sub(self.start) as usize);
         self.open.retain(|_, first| *first < offset);
         self.leader_epoch += 1;

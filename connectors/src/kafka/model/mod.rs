@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use log::{Log, ModelRecord, Read};
-pub use producer::{ModelProducers, ProducerFaults, ProducerFaultsMet};
+pub use producer::{ModelProducers, ProducerFaults};
 pub use reader::ModelConsumers;
 
 use super::error::KafkaError;
@@ -68,7 +68,7 @@ impl ModelCluster {
     }
 
     /// Changes the id of the cluster, as if its addresses now led to another one.
-    pub fn set_id(&self, id: &str) {
+    pub(crate) fn set_id(&self, id: &str) {
         id.clone_into(&mut self.state().id);
     }
 
@@ -91,7 +91,8 @@ impl ModelCluster {
     }
 
     /// From now on clients are told the ids of topics, as by Kafka 2.8 and later versions.
-    pub fn tell_topic_ids(&self) {
+    #[cfg(test)]
+    pub(crate) fn tell_topic_ids(&self) {
         self.state().tells_topic_ids = true;
     }
 
@@ -103,12 +104,14 @@ impl ModelCluster {
     }
 
     /// Sets whether clients can see the settings of topics.
-    pub fn hide_settings(&self, hidden: bool) {
+    #[cfg(test)]
+    pub(crate) fn hide_settings(&self, hidden: bool) {
         self.state().settings_hidden = hidden;
     }
 
     /// Sets the clock of the brokers, in milliseconds since 1970.
-    pub fn set_clock(&self, millis: i64) {
+    #[cfg(test)]
+    pub(crate) fn set_clock(&self, millis: i64) {
         self.state().clock = millis;
     }
 
@@ -154,7 +157,8 @@ impl ModelCluster {
     }
 
     /// Lets all consumers that exist now lose the addresses of the brokers. They do not recover.
-    pub fn lose_consumers(&self) {
+    #[cfg(test)]
+    pub(crate) fn lose_consumers(&self) {
         self.state().lost += 1;
     }
 
@@ -200,7 +204,8 @@ impl ModelCluster {
     }
 
     /// Sets whether the brokers do not know a topic, like one that has just started.
-    pub fn set_unknown(&self, topic: &str, unknown: bool) {
+    #[cfg(test)]
+    pub(crate) fn set_unknown(&self, topic: &str, unknown: bool) {
         let mut state = self.state();
         if unknown {
             state.unknown.insert(topic.to_owned());
@@ -210,7 +215,8 @@ impl ModelCluster {
     }
 
     /// Sets whether access to a topic is denied.
-    pub fn set_refused(&self, topic: &str, refused: bool) {
+    #[cfg(test)]
+    pub(crate) fn set_refused(&self, topic: &str, refused: bool) {
         let mut state = self.state();
         if refused {
             state.refused.insert(topic.to_owned());

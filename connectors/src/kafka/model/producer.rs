@@ -151,13 +151,15 @@ impl ModelCluster {
 
     /// From now on, the mark of a transaction can be read a little after the transaction has
     /// committed, as with real brokers: this many requests for it have no answer.
-    pub fn show_marks_late(&self, requests: u32) {
+    #[cfg(test)]
+    pub(crate) fn show_marks_late(&self, requests: u32) {
         self.state().coordinator.unanswered = requests;
     }
 
     /// A seeded bug: clients read the mark before the last one instead of waiting for that, as if
     /// they also read offsets of transactions that are not complete.
-    pub fn read_old_marks(&self) {
+    #[cfg(test)]
+    pub(crate) fn read_old_marks(&self) {
         self.state().coordinator.reads_old_marks = true;
     }
 

@@ -110,7 +110,7 @@ impl Mark {
     /// But this lineage may belong to a late attempt that wrongly considered itself the first. The
     /// later attempt that it has fenced then needs its own progress, which this mark repeats.
     #[must_use]
-    pub fn remembered(self) -> SinkProgress {
+    pub(crate) fn remembered(self) -> SinkProgress {
         self.before.filter(|before| before.attempt > self.own.attempt).unwrap_or(self.own)
     }
 }

@@ -262,7 +262,7 @@ impl<'a> Records<'a> {
     ///
     /// # Errors
     /// [`Malformed`] if the next bytes are not a record.
-    pub fn take_next(&mut self) -> Result<Option<Stored<'a>>, Malformed> {
+    pub(crate) fn take_next(&mut self) -> Result<Option<Stored<'a>>, Malformed> {
         if self.rest.is_empty() {
             return Ok(None);
         }

@@ -23,7 +23,7 @@ impl Coordinator {
 
     /// Starts an epoch although it is held. The caller sends the order to the sources. None if no
     /// source can send a barrier.
-    pub fn start_held(&mut self, now: Time) -> Option<EpochStart> {
+    pub(crate) fn start_held(&mut self, now: Time) -> Option<EpochStart> {
         self.held = false;
         let start = self.may_start().then(|| self.open(now, false));
         self.held = true;

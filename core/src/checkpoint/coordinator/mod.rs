@@ -121,7 +121,7 @@ pub struct AppEnding {
 pub enum CoordinatorStep {
     /// Send this to the executors of sources.
     Start(EpochStart),
-    /// Append this epoch's record, then call [`Coordinator::handle_appended`].
+    /// Append this epoch's record, then call `Coordinator::handle_appended`.
     Append(CollectedEpoch),
     /// Send the committed epoch to all executors.
     Committed(Epoch),
@@ -247,7 +247,7 @@ impl Coordinator {
 
     /// Starts an epoch as soon as possible, even if no interval is set, because a request waits for
     /// it.
-    pub fn start_epoch_now(&mut self, now: Time, out: &mut Vec<CoordinatorStep>) {
+    pub(crate) fn start_epoch_now(&mut self, now: Time, out: &mut Vec<CoordinatorStep>) {
         self.due = Some(now);
         self.spacing.waive_distance();
         self.advance(now, out);
@@ -272,7 +272,7 @@ impl Coordinator {
 
     /// How long ago the oldest epoch was started that is not committed.
     #[must_use]
-    pub fn oldest_age(&self, now: Time) -> Option<Duration> {
+    pub(crate) fn oldest_age(&self, now: Time) -> Option<Duration> {
         self.flights.front().map(|flight| now.since(flight.at))
     }
 
@@ -291,14 +291,14 @@ impl Coordinator {
     }
 
     /// The sink tasks that have not yet made the last committed epoch visible.
-    pub fn silent_sinks(&self) -> impl Iterator<Item = TaskId> {
+    pub(crate) fn silent_sinks(&self) -> impl Iterator<Item = TaskId> {
         self.sinks.tasks_behind(self.committed)
     }
 
     /// The oldest committed epoch that epochs in flight still use as a base. Their incremental
     /// snapshots name its objects, so its objects and all later ones are needed.
     #[must_use]
-    pub fn oldest_base(&self) -> Option<Epoch> {
+    pub(crate) fn oldest_base(&self) -> Option<Epoch> {
         self.flights.iter().filter_map(|flight| flight.start.base).min()
     }
 
@@ -346,7 +346,7 @@ impl Coordinator {
 
     /// True while a record is being written to the log. It may commit or fail.
     #[must_use]
-    pub fn is_appending(&self) -> bool {
+    pub(crate) fn is_appending(&self) -> bool {
         self.appending
     }
 
@@ -384,7 +384,7 @@ impl Coordinator {
     }
 
     /// The user wants the app to stop after one last epoch.
-    pub fn handle_stop(&mut self, now: Time, out: &mut Vec<CoordinatorStep>) {
+    pub(crate) fn handle_stop(&mut self, now: Time, out: &mut Vec<CoordinatorStep>) {
         self.stop_asked = true;
         self.advance(now, out);
     }
@@ -406,7 +406,7 @@ impl Coordinator {
     }
 
     /// A task's part of an epoch is durable.
-    pub fn handle_snapshot(
+    pub(crate) fn handle_snapshot(
         &mut self,
         now: Time,
         task: TaskId,
@@ -432,7 +432,7 @@ impl Coordinator {
     }
 
     /// A task has ended. `snapshot` is its part of every epoch after `after`.
-    pub fn handle_finished(
+    pub(crate) fn handle_finished(
         &mut self,
         now: Time,
         task: TaskId,
@@ -457,7 +457,7 @@ impl Coordinator {
     }
 
     /// A sink has made visible all output that it had prepared up to and including this epoch.
-    pub fn handle_sink_committed(
+    pub(crate) fn handle_sink_committed(
         &mut self,
         now: Time,
         task: TaskId,
@@ -474,7 +474,7 @@ impl Coordinator {
     }
 
     /// The record of the epoch that [`CoordinatorStep::Append`] asked for is in the log.
-    pub fn handle_appended(&mut self, now: Time, out: &mut Vec<CoordinatorStep>) {
+    pub(crate) fn handle_appended(&mut self, now: Time, out: &mut Vec<CoordinatorStep>) {
         assert!(self.appending, "an append was requested");
         self.appending = false;
         let flight = self.flights.pop_front().expect("it was being appended");

@@ -209,7 +209,7 @@ pub(super) fn store_error(object: String, reply: &StoreReply) -> SavepointError 
 
 /// A savepoint that is being made.
 #[derive(Clone, Debug)]
-pub struct SavepointWriter {
+pub(crate) struct SavepointWriter {
     name: String,
     copier: ObjectCopier,
     stage: SavepointStage,
@@ -236,7 +236,7 @@ enum SavepointStage {
 
 impl SavepointWriter {
     /// Starts. Other savepoints have already sent `issued` requests of this lane.
-    pub fn begin(lane: u64, issued: u64, name: String, out: &mut Vec<Effect>) -> Self {
+    pub(crate) fn begin(lane: u64, issued: u64, name: String, out: &mut Vec<Effect>) -> Self {
         let folder = format!("{FOLDER}{name}/");
         let requests = StoreCalls::continuing_after(lane, issued);
         let mut copier = ObjectCopier::new(requests, String::new(), folder.clone());
@@ -247,13 +247,13 @@ impl SavepointWriter {
 
     /// How many requests of its lane were sent.
     #[must_use]
-    pub const fn issued(&self) -> u64 {
+    pub(crate) const fn issued(&self) -> u64 {
         self.copier.requests.issued()
     }
 
     /// True if it needs an epoch, which the caller then starts. `last` is the last epoch that was
     /// started.
-    pub fn wants_epoch(&mut self, last: Epoch) -> bool {
+    pub(crate) fn wants_epoch(&mut self, last: Epoch) -> bool {
         let wants = self.stage == SavepointStage::Free;
         if wants {
             self.stage = SavepointStage::Waiting(last);
@@ -263,24 +263,24 @@ impl SavepointWriter {
 
     /// True if the epoch that it needs has not committed yet.
     #[must_use]
-    pub fn awaits_epoch(&self) -> bool {
+    pub(crate) fn awaits_epoch(&self) -> bool {
         matches!(self.stage, SavepointStage::Waiting(_))
     }
 
     /// When [`Self::handle_timeout`] is due.
     #[must_use]
-    pub fn next_timeout(&self) -> Option<Time> {
+    pub(crate) fn next_timeout(&self) -> Option<Time> {
         self.copier.requests.next_timeout()
     }
 
     /// Repeats requests that are due.
-    pub fn handle_timeout(&mut self, now: Time, out: &mut Vec<Effect>) {
+    pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Vec<Effect>) {
         self.copier.requests.handle_timeout(now, out);
     }
 
     /// The epoch that is being copied.
     #[must_use]
-    pub fn copied_epoch(&self) -> Option<&EpochRecord> {
+    pub(crate) fn copied_epoch(&self) -> Option<&EpochRecord> {
         match &self.stage {
             SavepointStage::Copying(record) => Some(record),
             _ => None,
@@ -289,12 +289,12 @@ impl SavepointWriter {
 
     /// The objects that must not be deleted until they are copied. The quarantine has more, which
     /// [`Retention::keep_quarantine_of`](super::Retention::keep_quarantine_of) keeps.
-    pub fn named(&self) -> impl Iterator<Item = &ObjectRef> {
+    pub(crate) fn named(&self) -> impl Iterator<Item = &ObjectRef> {
         self.copied_epoch().into_iter().flat_map(objects)
     }
 
     /// An epoch is committed.
-    pub fn committed(&mut self, record: &EpochRecord, out: &mut Vec<Effect>) {
+    pub(crate) fn committed(&mut self, record: &EpochRecord, out: &mut Vec<Effect>) {
         if matches!(self.stage, SavepointStage::Waiting(after) if record.epoch > after) {
             self.copy_epoch(record, out);
         }
@@ -302,7 +302,7 @@ impl SavepointWriter {
 
     /// True if the name is free, and an epoch is needed.
     #[must_use]
-    pub fn is_free(&self) -> bool {
+    pub(crate) fn is_free(&self) -> bool {
         self.stage == SavepointStage::Free
     }
 
@@ -310,7 +310,12 @@ impl SavepointWriter {
     ///
     /// # Panics
     /// If the name is not known to be free.
-    pub fn keep_last(&mut self, record: &EpochRecord, visible: Epoch, out: &mut Vec<Effect>) {
+    pub(crate) fn keep_last(
+        &mut self,
+        record: &EpochRecord,
+        visible: Epoch,
+        out: &mut Vec<Effect>,
+    ) {
         assert!(self.is_free(), "the name is free");
         (self.visible, self.ended) = (visible, true);
         self.copy_epoch(record, out);
@@ -339,7 +344,7 @@ impl SavepointWriter {
     }
 
     /// All sinks have made this epoch visible.
-    pub fn visible(&mut self, epoch: Epoch, out: &mut Vec<Effect>) {
+    pub(crate) fn visible(&mut self, epoch: Epoch, out: &mut Vec<Effect>) {
         self.visible = self.visible.max(epoch);
         self.mark_if_visible(out);
     }
@@ -367,7 +372,7 @@ impl SavepointWriter {
     }
 
     /// Handles an answer of the store. Returns the result as soon as there is one.
-    pub fn handle_stored(
+    pub(crate) fn handle_stored(
         &mut self,
         now: Time,
         token: Token,
@@ -452,7 +457,7 @@ impl SavepointWriter {
 
 /// A savepoint from which an app starts. Its objects are copied into the app's own folder.
 #[derive(Clone, Debug)]
-pub struct SavepointRestore {
+pub(crate) struct SavepointRestore {
     folder: String,
     copier: ObjectCopier,
     record: Option<EpochRecord>,
@@ -460,7 +465,7 @@ pub struct SavepointRestore {
 
 impl SavepointRestore {
     /// Starts. `folder` is the savepoint's folder in the checkpoint store.
-    pub fn begin(lane: u64, folder: &str, out: &mut Vec<Effect>) -> Self {
+    pub(crate) fn begin(lane: u64, folder: &str, out: &mut Vec<Effect>) -> Self {
         let from = format!("/{folder}/");
         let mut copier = ObjectCopier::new(StoreCalls::new(lane), from.clone(), String::new());
         copier.request_record(&from, out);
@@ -469,18 +474,18 @@ impl SavepointRestore {
 
     /// When [`Self::handle_timeout`] is due.
     #[must_use]
-    pub fn next_timeout(&self) -> Option<Time> {
+    pub(crate) fn next_timeout(&self) -> Option<Time> {
         self.copier.requests.next_timeout()
     }
 
     /// Repeats requests that are due.
-    pub fn handle_timeout(&mut self, now: Time, out: &mut Vec<Effect>) {
+    pub(crate) fn handle_timeout(&mut self, now: Time, out: &mut Vec<Effect>) {
         self.copier.requests.handle_timeout(now, out);
     }
 
     /// Handles an answer of the store. Returns the savepoint's record as soon as all objects that
     /// it names are copied.
-    pub fn handle_stored(
+    pub(crate) fn handle_stored(
         &mut self,
         now: Time,
         token: Token,

@@ -95,8 +95,6 @@ enum PartitionActivity {
 /// What the readers of the task know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AnnouncedActivity {
-    /// Nothing: a watermark was restored, and has not been sent.
-    Nothing,
     /// The current watermark.
     Current,
     Idle,
@@ -210,7 +208,7 @@ impl PartitionClocks {
 
     /// Records were read. So the partition is not idle, unless it has only had records for a while
     /// of which none was given to [`Self::on_record`]. A partition that was done is read again.
-    pub fn on_batch(&mut self, partition: u32, now: Time) {
+    pub(crate) fn on_batch(&mut self, partition: u32, now: Time) {
         let index = partition as usize;
         let last =
             match core::mem::replace(&mut self.activity[index], PartitionActivity::Since(now)) {
@@ -265,7 +263,7 @@ impl PartitionClocks {
 
     /// When [`Self::settle`] has something to do if no record comes until then.
     #[must_use]
-    pub fn next_settle(&self, now: Time) -> Option<Time> {
+    pub(crate) fn next_settle(&self, now: Time) -> Option<Time> {
         let due = self.activity.iter().enumerate().filter_map(|(index, activity)| match activity {
             PartitionActivity::Since(last) => self.jumps.due(index, self.maxima[index], *last, now),
             PartitionActivity::Idle => self.jumps.due(index, self.maxima[index], Time::ZERO, now),
@@ -276,7 +274,7 @@ impl PartitionClocks {
 
     /// The task could not read for this time, because its readers were slow. Time blocked by slow
     /// consumers does not count towards a partition's idle timeout.
-    pub fn on_back_pressure(&mut self, span: Duration) {
+    pub(crate) fn on_back_pressure(&mut self, span: Duration) {
         for activity in &mut self.activity {
             if let PartitionActivity::Since(time) = activity {
                 *time = *time + span;
@@ -287,13 +285,13 @@ impl PartitionClocks {
     }
 
     /// The source has more to read.
-    pub fn on_busy(&mut self) {
+    pub(crate) fn on_busy(&mut self) {
         self.jumps.on_busy();
     }
 
     /// The source has read everything that came before it was opened. So a partition that was idle
     /// then, and has had no record since, is idle again soon.
-    pub const fn on_caught_up(&mut self) {
+    pub(crate) const fn on_caught_up(&mut self) {
         self.is_caught_up = true;
     }
 
@@ -305,7 +303,7 @@ impl PartitionClocks {
 
     /// Call it before [`Self::watermark`]. A partition that the source has not reached yet is not
     /// silent, so it does not become idle.
-    pub fn keep_unread(&mut self, now: Time, is_unread: impl Fn(u32) -> bool) {
+    pub(crate) fn keep_unread(&mut self, now: Time, is_unread: impl Fn(u32) -> bool) {
         for partition in self.silent(now) {
             if is_unread(partition) {
                 self.activity[partition as usize] = PartitionActivity::Since(now);
@@ -341,7 +339,7 @@ impl PartitionClocks {
     /// The watermark of a source in which nothing comes any more, if event time continues there.
     /// Each is returned once. The task is still idle, so say that again behind it: where other
     /// inputs continue, event time must not wait for this task. Call it after [`Self::watermark`].
-    pub fn advance_in_silence(&mut self, now: Time) -> Option<EventTime> {
+    pub(crate) fn advance_in_silence(&mut self, now: Time) -> Option<EventTime> {
         let passed = self.silence.passed(now).filter(|_| self.told == AnnouncedActivity::Idle)?;
         let numbers = 0..self.maxima.len() as u32;
         let latest = numbers.map(|partition| self.watermark_of(partition));
@@ -367,7 +365,7 @@ impl PartitionClocks {
     /// When the next partition becomes idle if it has no record until then; none if no partition
     /// can.
     #[must_use]
-    pub fn next_idle(&self) -> Option<Time> {
+    pub(crate) fn next_idle(&self) -> Option<Time> {
         let silence = self.watermarks.idleness()?;
         let activity = self.activity.iter().enumerate();
         let idle = activity.filter_map(|(index, activity)| match activity {
@@ -401,7 +399,7 @@ impl PartitionClocks {
     /// The partition that holds the watermark back, and when it last had a record that could move
     /// it. None if the source has no watermarks, or if no partition takes part.
     #[must_use]
-    pub fn holder_since(&self) -> Option<(u32, Time)> {
+    pub(crate) fn holder_since(&self) -> Option<(u32, Time)> {
         let partition = self.holder().filter(|_| self.has_watermarks())?;
         match self.activity[partition as usize] {
             PartitionActivity::Since(last) => {
@@ -443,18 +441,19 @@ impl PartitionClocks {
     /// True if the position of the partition has to say that it is idle. It also does so if that
     /// was the case before a restart, and the partition has had no record since.
     #[must_use]
-    pub fn was_idle(&self, partition: u32) -> bool {
+    pub(crate) fn was_idle(&self, partition: u32) -> bool {
         self.is_idle(partition) || self.were_idle[partition as usize]
     }
 
     /// The latest event time of each partition, for the snapshot; [`EventTime::MIN`] if it has had
     /// no record.
     #[must_use]
-    pub fn maxima(&self) -> &[EventTime] {
+    #[cfg(test)]
+    pub(crate) fn maxima(&self) -> &[EventTime] {
         &self.maxima
     }
 
-    /// The event time of a partition, for the snapshot: that of [`Self::maxima`], or that of the
+    /// The event time of a partition, for the snapshot: that of its latest record, or that of the
     /// machine's clock if records have the time of their arrival. None if there is no such
     /// partition.
     ///
@@ -475,7 +474,7 @@ impl PartitionClocks {
     }
 
     /// Restores the latest event time of a partition.
-    pub fn set_maximum(&mut self, partition: u32, maximum: EventTime) {
+    pub(crate) fn set_maximum(&mut self, partition: u32, maximum: EventTime) {
         self.maxima[partition as usize] = maximum;
         if let Some(arrival) = &mut self.arrival {
             arrival.restore(maximum);
@@ -489,7 +488,7 @@ impl PartitionClocks {
 
     /// The partition was idle when its position was saved. The source may find records that have
     /// come meanwhile. So it is idle again after [`Self::on_caught_up`], and after a short time.
-    pub fn set_idle(&mut self, partition: u32) {
+    pub(crate) fn set_idle(&mut self, partition: u32) {
         self.were_idle[partition as usize] = true;
     }
 
@@ -500,14 +499,14 @@ impl PartitionClocks {
     }
 
     /// Restores what [`Self::waiting`] has given.
-    pub fn set_waiting(&mut self, partition: u32, waiting: &[EventTime]) {
+    pub(crate) fn set_waiting(&mut self, partition: u32, waiting: &[EventTime]) {
         self.jumps.restore(partition as usize, waiting);
     }
 
     /// True if the last record is far ahead, and [`Self::number`] should say which one it was.
     #[inline(always)]
     #[must_use]
-    pub const fn wants_number(&self) -> bool {
+    pub(crate) const fn wants_number(&self) -> bool {
         self.jumps.wants_number()
     }
 
@@ -517,7 +516,7 @@ impl PartitionClocks {
     }
 
     /// A record that is far ahead and of which the user should know. Each is given once.
-    pub fn take_far(&mut self) -> Option<FarRecord> {
+    pub(crate) fn take_far(&mut self) -> Option<FarRecord> {
         self.jumps.take_far().filter(|_| !self.assumes_unsorted())
     }
 
@@ -549,13 +548,6 @@ impl PartitionClocks {
     #[must_use]
     pub const fn clock(&self) -> EventTime {
         self.jumps.clock()
-    }
-
-    /// Restores the watermark. The task does not go below it, and sends it once more, because its
-    /// readers have restarted too.
-    pub fn set_current(&mut self, watermark: EventTime) {
-        self.current = self.current.max(watermark);
-        self.told = AnnouncedActivity::Nothing;
     }
 
     fn fall_idle(&mut self, now: Time) {

@@ -178,19 +178,6 @@ fn no_record_and_no_generator_ends_the_stream() {
     }
 }
 
-#[test]
-fn a_restored_watermark_is_told_again() {
-    let mut clocks = PartitionClocks::new(Watermarks::bounded(micros(5)), 2, now(0));
-    clocks.set_maximum(0, at(100));
-    clocks.set_maximum(1, at(40));
-    clocks.set_current(at(90));
-    assert_eq!(clocks.watermark(now(0)), Emit::Advance(at(90)));
-    assert_eq!(clocks.watermark(now(0)), Emit::Unchanged);
-    clocks.set_current(at(90));
-    (0..2).for_each(|partition| clocks.done(partition));
-    assert_eq!(clocks.watermark(now(0)), Emit::Idle);
-}
-
 /// Punctuated: every multiple of ten microseconds is a promise.
 #[derive(Clone)]
 struct Tens(EventTime);

@@ -12,7 +12,7 @@ use crate::flow::chain::push::{Guard, Push, Quarantined, ReplayOutcome, enter_he
 use crate::flow::outputs::Outputs;
 
 /// A function of a record and a table, which emits any number of records.
-pub trait LookupFn<T: Record, K, V>: Clone + Send + Sync + 'static {
+pub(crate) trait LookupFn<T: Record, K, V>: Clone + Send + Sync + 'static {
     /// What it emits.
     type Out: Record;
 
@@ -27,7 +27,7 @@ pub trait LookupFn<T: Record, K, V>: Clone + Send + Sync + 'static {
 
 /// A function that says whether a record continues.
 #[derive(Clone)]
-pub struct LookupFilter<F>(pub(crate) F);
+pub(crate) struct LookupFilter<F>(pub(crate) F);
 
 impl<T: Record, K, V, F> LookupFn<T, K, V> for LookupFilter<F>
 where
@@ -49,7 +49,7 @@ where
 }
 
 /// A function that returns the records to emit.
-pub struct LookupFlatMap<F, I>(pub(crate) F, pub(crate) PhantomData<fn() -> I>);
+pub(crate) struct LookupFlatMap<F, I>(pub(crate) F, pub(crate) PhantomData<fn() -> I>);
 
 impl<F: Clone, I> Clone for LookupFlatMap<F, I> {
     fn clone(&self) -> Self {

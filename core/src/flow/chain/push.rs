@@ -57,7 +57,7 @@ pub trait Push<T: Record>: Send {
 
 /// The partition of a record that comes out of the quarantine. Such a record says nothing about how
 /// far a partition has been read.
-pub const REPLAYED: u32 = u32::MAX;
+pub(crate) const REPLAYED: u32 = u32::MAX;
 
 /// Whether a record from the quarantine has reached its operator again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -84,7 +84,7 @@ pub trait Tag<T: Record>: Send + Sync + 'static {
 pub struct ToLeft<U>(PhantomData<fn() -> U>);
 
 /// The records are those of the right input; the left one has records of type `T`.
-pub struct ToRight<T>(PhantomData<fn() -> T>);
+pub(crate) struct ToRight<T>(PhantomData<fn() -> T>);
 
 impl<T: Record, U: Record> Tag<T> for ToLeft<U> {
     type Out = Either<T, U>;

@@ -449,7 +449,7 @@ pub struct Assignment {
     pub forgets_event_time: bool,
     /// A seeded bug of an operator that asks a service: it does not ask again.
     pub forgets_questions: bool,
-    /// A seeded bug that spoils what the operator has restored: one of [`Fault::OF_RESTORED`].
+    /// A seeded bug that spoils what the operator has restored: one of `Fault::OF_RESTORED`.
     /// For a source, it is [`Fault::UnreadDoesNotCount`].
     pub spoilt: Option<Fault>,
 }
@@ -501,5 +501,5 @@ pub struct TaskInfo {
 }
 
 /// Makes the logic of one task.
-pub type Factory =
+pub(crate) type Factory =
     alloc::sync::Arc<dyn Fn(&TaskInfo, Outputs) -> alloc::boxed::Box<dyn Logic> + Send + Sync>;

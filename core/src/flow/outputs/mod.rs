@@ -271,7 +271,7 @@ impl Outputs {
 
     /// What follows belongs to the next input record.
     #[inline(always)]
-    pub fn begin_record(&mut self) {
+    pub(crate) fn begin_record(&mut self) {
         self.record += 1;
     }
 
@@ -436,7 +436,7 @@ impl Outputs {
     /// True if something waits to be taken.
     #[inline(always)]
     #[must_use]
-    pub fn has_ready(&self) -> bool {
+    pub(crate) fn has_ready(&self) -> bool {
         !self.ready.is_empty()
     }
 
@@ -559,14 +559,14 @@ impl Outputs {
     /// Bytes of the records that were sent; those of a record that goes to several edges count for
     /// each of them.
     #[must_use]
-    pub const fn sent_bytes(&self) -> u64 {
+    pub(crate) const fn sent_bytes(&self) -> u64 {
         self.sent_bytes
     }
 
     /// The bytes that can be sent at once over the channel with the least credit; none if there is
     /// no channel.
     #[must_use]
-    pub fn least_credit(&self) -> Option<u64> {
+    pub(crate) fn least_credit(&self) -> Option<u64> {
         let credit = self.channels.iter().map(|channel| channel.credit).min()?;
         Some(if self.is_delayed() { 0 } else { u64::try_from(credit).unwrap_or(0) })
     }

@@ -116,7 +116,7 @@ impl Outputs {
     /// Quarantines bytes that could not be read as a record.
     #[cold]
     #[expect(clippy::too_many_arguments, reason = "the context of a quarantined record, once")]
-    pub fn quarantine_bytes(
+    pub(crate) fn quarantine_bytes(
         &mut self,
         operator: &str,
         partition: String,
@@ -162,7 +162,7 @@ impl Outputs {
     }
 
     /// Takes what was quarantined since the last call.
-    pub fn take_quarantined(&mut self) -> Vec<Quarantined> {
+    pub(crate) fn take_quarantined(&mut self) -> Vec<Quarantined> {
         self.quarantined.drain(..).map(|(_, entry)| entry).collect()
     }
 

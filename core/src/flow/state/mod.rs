@@ -45,10 +45,10 @@ pub(crate) use merge::LastObjects;
 #[cfg(test)]
 pub(crate) use merge::merge;
 pub(crate) use restore::undecodable;
-pub use snapshot::{
-    SNAPSHOT_VERSION, Section, Snapshot, SnapshotError, SnapshotReader, SnapshotWriter,
-    has_newest_format,
-};
+pub(crate) use snapshot::SnapshotError;
+#[cfg(test)]
+pub(crate) use snapshot::{Section, has_newest_format};
+pub use snapshot::{Snapshot, SnapshotReader, SnapshotWriter};
 #[doc(hidden)]
 pub use source::{Page, SourceState};
 pub(crate) use table::AHEAD;

@@ -147,12 +147,6 @@ impl<K: Key, V: State> Table<K, V> {
         wanted.base.map(|base| self.epochs.epoch(base))
     }
 
-    /// True while a snapshot is being written.
-    #[must_use]
-    pub const fn is_snapshotting(&self) -> bool {
-        self.scan.is_some()
-    }
-
     /// Limits the heap memory of the values that are copied on write during the active scan.
     pub(super) fn limit_copies(&mut self, bytes: usize) {
         self.scan.iter_mut().for_each(|scan| scan.copied_max = Some(bytes));
@@ -224,7 +218,7 @@ impl<K: Key, V: State> Table<K, V> {
 
     /// Ends the active snapshot without completing it, if there is one. The next snapshot has its
     /// changes too, since its base is an earlier epoch.
-    pub fn abort_snapshot(&mut self) {
+    pub(crate) fn abort_snapshot(&mut self) {
         self.scan = None;
     }
 

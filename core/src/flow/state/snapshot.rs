@@ -34,7 +34,7 @@ use crate::id::Epoch;
 
 const MAGIC: [u8; 4] = *b"GSNP";
 /// The newest format that is written and read.
-pub const SNAPSHOT_VERSION: u16 = 2;
+pub(crate) const SNAPSHOT_VERSION: u16 = 2;
 /// The format of snapshots whose values are all whole.
 const WHOLE_VALUES_VERSION: u16 = 1;
 /// The length of the beginning of a snapshot, which says its format.
@@ -220,13 +220,13 @@ impl SnapshotWriter {
     }
 
     /// Sets the data that the object has besides its tables; less than 4 GiB.
-    pub fn set_meta(&mut self, meta: &[u8]) {
+    pub(crate) fn set_meta(&mut self, meta: &[u8]) {
         self.meta = meta.to_vec();
     }
 
     /// A digest of the data that the object has besides its tables.
     #[must_use]
-    pub fn meta_digest(&self) -> u64 {
+    pub(crate) fn meta_digest(&self) -> u64 {
         xxh3_64(&self.meta)
     }
 
@@ -399,7 +399,7 @@ impl SnapshotWriter {
 /// True if a snapshot that begins like this has the format [`SNAPSHOT_VERSION`], and not an earlier
 /// one. The first [`HEADER`] bytes say it.
 #[must_use]
-pub fn has_newest_format(beginning: &[u8]) -> bool {
+pub(crate) fn has_newest_format(beginning: &[u8]) -> bool {
     beginning.get(MAGIC.len()..HEADER) == Some(&SNAPSHOT_VERSION.to_le_bytes()[..])
 }
 
@@ -576,7 +576,7 @@ impl<'a> SnapshotReader<'a> {
 
     /// A digest of this data, as [`SnapshotWriter::meta_digest`] gives it.
     #[must_use]
-    pub fn meta_digest(&self) -> u64 {
+    pub(crate) fn meta_digest(&self) -> u64 {
         xxh3_64(self.meta)
     }
 

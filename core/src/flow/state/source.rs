@@ -83,11 +83,6 @@ impl SourceState {
         RawBytes::hash(&key, 0)
     }
 
-    /// True if all keys are in memory, so that no call is pending.
-    pub fn is_in_memory(&mut self) -> bool {
-        self.store.residents().is_whole()
-    }
-
     /// The value of a key.
     pub fn get(&mut self, hash: u64, key: &[u8]) -> Poll<Option<&[u8]>> {
         let residents = self.store.residents();

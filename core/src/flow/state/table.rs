@@ -203,7 +203,7 @@ impl<K: Key, V: State> Table<K, V> {
     /// write in the open epoch reads besides.
     #[inline(always)]
     #[must_use]
-    pub fn confirms(&self, id: EntryId, key: &K::View<'_>) -> bool {
+    pub(crate) fn confirms(&self, id: EntryId, key: &K::View<'_>) -> bool {
         self.groups[self.group_of_entry(id)].confirms_guess(id.index, key, self.epochs.open)
     }
 
@@ -306,12 +306,12 @@ impl<K: Key, V: State> Table<K, V> {
 
     /// The value of an entry, for writing; none if it was removed.
     #[inline(always)]
-    pub fn value_mut(&mut self, id: EntryId) -> Option<&mut V> {
+    pub(crate) fn value_mut(&mut self, id: EntryId) -> Option<&mut V> {
         self.value_for_write(self.group_of_entry(id), id.index)
     }
 
     /// Removes an entry and gives its value; none if it was removed before.
-    pub fn remove_id(&mut self, id: EntryId) -> Option<V> {
+    pub(crate) fn remove_id(&mut self, id: EntryId) -> Option<V> {
         self.remove_at(self.group_of_entry(id), id.index)
     }
 

@@ -69,37 +69,40 @@ use health::HostHealth;
 pub(super) use hearing::HeardWorkers;
 use inputs::InputLocality;
 use orders::{LeaderOrders, OrderSender};
-pub use placement::UNPLACED;
 use preemption::Preemption;
-pub use rebalancing::REBALANCE_DELAY;
+#[cfg(test)]
+pub(crate) use rebalancing::REBALANCE_DELAY;
 use rebalancing::Rebalancer;
+pub use requests::NAME_BYTES_MAX;
+#[cfg(test)]
+pub(crate) use requests::REQUESTS_REMEMBERED;
 use requests::RequestQueue;
-pub use requests::{
-    APPS_RUNNING_MAX, FOLDER_BYTES_MAX, NAME_BYTES_MAX, REQUESTS_REMEMBERED, REQUESTS_WAITING_MAX,
-    SPEC_BYTES_MAX,
-};
 pub(super) use status::{status, workers};
 use supervision::RecentFailures;
-pub use supervision::{
-    EXIT_REPORT_WAIT, FAILURES_TOGETHER, HEALTHY_AFTER, INPUT_WAIT, OUTAGE_BACKOFF,
-    RESTART_BACKOFF_MAX, RESTART_BACKOFF_MIN, START_PATIENCE, UNREADY_FOR,
+pub(crate) use supervision::START_PATIENCE;
+#[cfg(test)]
+pub(crate) use supervision::{
+    FAILURES_TOGETHER, HEALTHY_AFTER, INPUT_WAIT, OUTAGE_BACKOFF, RESTART_BACKOFF_MAX,
 };
 use versions::history::VersionIndex;
 use versions::restart::WaitingSuccessors;
-pub use versions::restart::{
-    EXIT_PATIENCE, RESTART_PATIENCE, TERMS_PER_APP, lowest_inherited_term,
-};
-pub use versions::update::UPDATE_FAILURES_MAX;
+#[cfg(test)]
+pub(crate) use versions::restart::{EXIT_PATIENCE, RESTART_PATIENCE};
+pub use versions::restart::{TERMS_PER_APP, lowest_inherited_term};
+#[cfg(test)]
+pub(crate) use workers::WORKER_FORGOTTEN_AFTER;
+pub(crate) use workers::WORKERS_MAX;
 use workers::WorkerReports;
-pub use workers::{WORKER_FORGOTTEN_AFTER, WORKERS_MAX};
 
-pub use crate::limits::{EXECUTORS_PER_APP_MAX, RESTARTS_MAX};
+pub use crate::limits::EXECUTORS_PER_APP_MAX;
+#[cfg(test)]
+pub(crate) use crate::limits::RESTARTS_MAX;
 
 /// Number of ended apps that are remembered, with their requests. So users can see how these apps
 /// ended, and clients can repeat their requests.
-pub const ENDED_APPS_KEPT: usize = 200;
+pub(crate) const ENDED_APPS_KEPT: usize = 200;
 /// Time between two updates of the committed epochs in the state. They are for display only.
-pub const COMMITTED_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const COMMITTED_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of processes of which the leader remembers why it has taken them from their nodes.
 const REMOVALS_KEPT: usize = 256;
 

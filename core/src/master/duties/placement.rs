@@ -15,7 +15,7 @@ use crate::master::state::{App, AppMasterRecord, Assignment};
 use crate::scheduler::{Answer, Request};
 
 /// Why an app waits until the leader has tried to place its processes.
-pub const UNPLACED: &str = "its processes are about to be placed";
+pub(crate) const UNPLACED: &str = "its processes are about to be placed";
 
 /// Processes of an app that are placed together, because they have the same requirements.
 struct PlacementGroup {

@@ -23,7 +23,7 @@ use crate::time::{Duration, Time, seconds};
 
 /// The nodes have to stay the same for this long. A rolling restart reaches its next node sooner,
 /// and a node that fails again and again gets no work in between.
-pub const REBALANCE_DELAY: Duration = Duration::from_secs(30);
+pub(crate) const REBALANCE_DELAY: Duration = Duration::from_secs(30);
 
 /// What the leader remembers for rebalancing.
 #[derive(Clone, Debug, Default)]

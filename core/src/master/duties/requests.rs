@@ -27,20 +27,20 @@ use crate::time::Time;
 
 /// Most requests that can wait for the next change. Further ones are refused, and their clients
 /// have to try again.
-pub const REQUESTS_WAITING_MAX: usize = 1_024;
+pub(crate) const REQUESTS_WAITING_MAX: usize = 1_024;
 /// How many requests are remembered of those that a later one can undo. A client repeats a request
 /// for [`REQUEST_DEADLINE`](crate::limits::REQUEST_DEADLINE), and operators do not send this many
 /// in that time. Updates whose new versions have not ended are remembered in addition.
-pub const REQUESTS_REMEMBERED: usize = 256;
+pub(crate) const REQUESTS_REMEMBERED: usize = 256;
 /// Most apps that have not ended. Each has processes, and every change checks them all.
-pub const APPS_RUNNING_MAX: usize = 1_000;
+pub(crate) const APPS_RUNNING_MAX: usize = 1_000;
 /// Most bytes of an app's name, which has to fit into a column of a table.
 pub const NAME_BYTES_MAX: usize = 128;
 /// Most bytes of an app's arguments, labels and other texts together. Every order contains them.
-pub const SPEC_BYTES_MAX: usize = 16 * 1_024;
+pub(crate) const SPEC_BYTES_MAX: usize = 16 * 1_024;
 
 /// Most bytes of the name of a folder in the checkpoint store.
-pub const FOLDER_BYTES_MAX: usize = 256;
+pub(crate) const FOLDER_BYTES_MAX: usize = 256;
 
 /// A request that waits for the next change.
 #[derive(Clone, Debug)]

@@ -37,33 +37,33 @@ use crate::time::{Duration, Time, seconds};
 /// An app master that has reported, and has run for this long before it failed, is always replaced.
 /// It runs no operators of the job, and may have waited for a checkpoint store that works again
 /// later.
-pub const HEALTHY_AFTER: Duration = Duration::from_secs(5);
+pub(crate) const HEALTHY_AFTER: Duration = Duration::from_secs(5);
 /// An app master looks at the input before it reports. If the program of the app has worked before,
 /// one that fails after this long has waited for a server of the input, which may be back later.
-pub const INPUT_WAIT: Duration = Duration::from_secs(20);
+pub(crate) const INPUT_WAIT: Duration = Duration::from_secs(20);
 /// More failures of such app masters, and of nodes that are not ready, do not count. This many lead
 /// to the longest wait, and leave half of the budget to an app whose store works again.
 const LONG_LIVED_FAILURES_MAX: u32 = RESTARTS_MAX / 2;
 /// If executors of an app fail within this time, this counts once: a node that runs out of memory
 /// ends many processes.
-pub const FAILURES_TOGETHER: Duration = Duration::from_secs(1);
+pub(crate) const FAILURES_TOGETHER: Duration = Duration::from_secs(1);
 /// An app master notices the end of an executor by its links, often before the worker has reported
 /// how the process ended. For this long the leader waits for the worker's report.
-pub const EXIT_REPORT_WAIT: Duration = Duration::from_millis(300);
+pub(crate) const EXIT_REPORT_WAIT: Duration = Duration::from_millis(300);
 /// Wait after the second failure in a row. It doubles up to [`RESTART_BACKOFF_MAX`]. After the
 /// first failure there is no wait.
-pub const RESTART_BACKOFF_MIN: Duration = Duration::from_millis(100);
+pub(crate) const RESTART_BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Longest wait before a process is started again.
-pub const RESTART_BACKOFF_MAX: Duration = Duration::from_secs(5);
+pub(crate) const RESTART_BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// The same in a long outage. An app master that is refused at once would otherwise fill the disk
 /// with its logs, and an app should still continue soon after the outage.
-pub const OUTAGE_BACKOFF: Duration = Duration::from_secs(30);
+pub(crate) const OUTAGE_BACKOFF: Duration = Duration::from_secs(30);
 /// If a node has been unable to run a process, others are preferred for this time. An operator
 /// hardly makes room on a disk sooner.
-pub const UNREADY_FOR: Duration = Duration::from_secs(600);
+pub(crate) const UNREADY_FOR: Duration = Duration::from_secs(600);
 /// A process that does not listen this long after it was ordered has failed. The time is long,
 /// because the worker may have to fetch the binary first.
-pub const START_PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const START_PATIENCE: Duration = Duration::from_secs(60);
 /// Most nodes of which the state says that they have the binary of an app. It never forgets one,
 /// and masters write the state of a running app about once a second. Later nodes have the binary
 /// for the leader as long as they run the app.

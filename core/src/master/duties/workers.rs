@@ -17,10 +17,10 @@ use crate::scheduler::PROCESSES_PER_WORKER_MAX;
 use crate::time::{Duration, Time};
 
 /// Most workers in a cluster. Each sends a report to every master at every heartbeat.
-pub const WORKERS_MAX: usize = 1_000;
+pub(crate) const WORKERS_MAX: usize = 1_000;
 /// A worker that is silent for this long and has no processes is forgotten: it was removed from the
 /// cluster. If it comes back, it counts as new, but a drained one is still drained.
-pub const WORKER_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
+pub(crate) const WORKER_FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 /// If more nodes than this are drained, some of those without a worker are forgotten. The others
 /// are remembered, because the repair of a node can take days. Most of them were removed for good.
 const DRAINS_REMEMBERED: usize = WORKERS_MAX;

@@ -19,7 +19,7 @@ use crate::time::Time;
 
 /// Why the voters do not change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum VotersError {
+pub(crate) enum VotersError {
     /// This master does not lead.
     #[error("this master is not the leader: send the command to the leader")]
     NotLeading,
@@ -82,7 +82,7 @@ impl<S: Replicated, F: Faults> Quorum<S, F> {
     ///
     /// # Errors
     /// [`VotersError`]. The voters have not changed then.
-    pub fn change_voters(
+    pub(crate) fn change_voters(
         &mut self,
         now: Time,
         wanted: &BTreeMap<NodeId, Address>,
@@ -122,7 +122,7 @@ impl<S: Replicated, F: Faults> Quorum<S, F> {
 
     /// Why the last command to change the voters was refused after it had begun. Returns each
     /// refusal once.
-    pub fn take_refusal(&mut self) -> Option<VotersError> {
+    pub(crate) fn take_refusal(&mut self) -> Option<VotersError> {
         match &mut self.office {
             ElectionState::Leader(leader) => leader.refusal.take(),
             _ => None,
@@ -147,7 +147,7 @@ impl<S: Replicated, F: Faults> Quorum<S, F> {
 
     /// True if the voters have ever changed since the cluster was formed.
     #[must_use]
-    pub fn has_changed_voters(&self) -> bool {
+    pub(crate) fn has_changed_voters(&self) -> bool {
         self.body.voters.stamp() != Stamp::ZERO
     }
 

@@ -2,7 +2,7 @@
 //! while a majority of the disks does. [`Quorum`] is the part of one master. `ALGORITHM.md` beside
 //! this folder explains the protocol and proves it.
 //!
-//! The state is generic ([`Replicated`]), so that tests can use a set of numbers.
+//! The state is generic (`Replicated`), so that tests can use a set of numbers.
 
 mod change;
 mod claim;
@@ -26,17 +26,19 @@ use core::marker::PhantomData;
 use election::Campaign;
 use failure::DiskRetry;
 use leader::LeaderState;
-pub use membership::VotersError;
-pub use replicated::Replicated;
+pub(crate) use membership::VotersError;
+pub(crate) use replicated::Replicated;
 use replicated::{ReplicatedBody, StateDelta};
 use replication::LeaderHeader;
+pub use storage::PREFIX;
+pub(crate) use storage::UnfitDisk;
 use storage::{DiskContent, DiskIdentity, QuorumDisk, TermPromise};
-pub use storage::{PREFIX, UnfitDisk};
 use voters::VoterIdentity;
 pub use voters::{VOTERS_MAX, Voter, Voters};
 
 use crate::control::Address;
-pub use crate::control::{Position, QuorumContent, QuorumMessage};
+pub use crate::control::Position;
+pub(crate) use crate::control::{QuorumContent, QuorumMessage};
 use crate::crdt::{Register, Stamp};
 use crate::fault::{Fault, Faults};
 use crate::id::{Incarnation, MasterTerm, NodeId, Token};
@@ -47,23 +49,23 @@ use crate::time::{Duration, Time};
 
 /// Highest term and update number that a master accepts. No cluster ever reaches it, and counting
 /// on from it does not overflow.
-pub const TERM_MAX: u64 = u64::MAX / 2;
+pub(crate) const TERM_MAX: u64 = u64::MAX / 2;
 
 /// The leader's lease ends this much before voters accept another candidate, so the speeds of
 /// clocks may differ by a tenth.
-pub const LEASE_MARGIN: Duration = Duration::from_millis(100);
+pub(crate) const LEASE_MARGIN: Duration = Duration::from_millis(100);
 /// Each master waits up to this much longer than the lease before it starts an election. This is
 /// several times as long as a message and a write take, so one election is usually over before
 /// another master starts the next.
-pub const ELECTION_SPREAD: Duration = Duration::from_millis(500);
+pub(crate) const ELECTION_SPREAD: Duration = Duration::from_millis(500);
 /// A candidate that has not won after this time starts again. The time doubles with each failed
 /// election, up to [`CAMPAIGN_DOUBLINGS_MAX`] times, so that masters with slow disks can win too.
-pub const CAMPAIGN_TIME: Duration = Duration::from_millis(300);
+pub(crate) const CAMPAIGN_TIME: Duration = Duration::from_millis(300);
 /// How often [`CAMPAIGN_TIME`] doubles at most.
-pub const CAMPAIGN_DOUBLINGS_MAX: u32 = 3;
+pub(crate) const CAMPAIGN_DOUBLINGS_MAX: u32 = 3;
 /// Most updates that can wait for their acknowledgement. While this many wait, the leader does not
 /// accept another one.
-pub const UPDATES_OUTSTANDING_MAX: usize = 1_024;
+pub(crate) const UPDATES_OUTSTANDING_MAX: usize = 1_024;
 /// Most peers that a master warns about. It remembers them, because it warns about each only once.
 const WARNED_ABOUT_MAX: usize = 64;
 
@@ -318,7 +320,7 @@ impl<S: Replicated, F: Faults> Quorum<S, F> {
     /// The leader, as far as this master knows. It can be this master itself. None if this master
     /// has not heard a leader within the lease.
     #[must_use]
-    pub fn leader_hint(&self, now: Time) -> Option<NodeId> {
+    pub(crate) fn leader_hint(&self, now: Time) -> Option<NodeId> {
         match self.role() {
             QuorumRole::Leader => Some(self.config.node),
             _ => self.leader.filter(|_| self.is_fresh(now)),

@@ -92,7 +92,7 @@ impl Voters {
 
     /// True if `has` is true for a majority. During a change, this needs a majority of the old and
     /// of the new voters.
-    pub fn is_quorum(&self, has: impl Fn(NodeId, Incarnation) -> bool) -> bool {
+    pub(crate) fn is_quorum(&self, has: impl Fn(NodeId, Incarnation) -> bool) -> bool {
         let majority = |set: &BTreeMap<NodeId, Voter>| {
             let count = set.iter().filter(|(node, voter)| has(**node, voter.folder)).count();
             count * 2 > set.len()

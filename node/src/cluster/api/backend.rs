@@ -13,13 +13,15 @@ use crate::cluster::binaries::Binaries;
 use crate::cluster::gossip::NodeInfo;
 use crate::cluster::metrics::Recorder;
 use crate::cluster::security::CertificateExpiry;
-pub use crate::cluster::types::node::{KnownNode, LocalProcess, LogTail, ProcessExit, TurnedAway};
+pub(crate) use crate::cluster::types::node::{
+    KnownNode, LocalProcess, LogTail, ProcessExit, TurnedAway,
+};
 use crate::job::process::ports::PortRange;
 use crate::runtime::drivers::store::CheckpointStore;
 
 /// The properties of a node that do not change while it runs.
 #[derive(Clone, Debug)]
-pub struct NodeProperties {
+pub(crate) struct NodeProperties {
     /// The node.
     pub node: NodeId,
     /// The cluster; none until it is formed.
@@ -32,12 +34,9 @@ pub struct NodeProperties {
 
 /// The node that serves REST.
 #[async_trait]
-pub trait Backend: Send + Sync + 'static {
+pub(crate) trait Backend: Send + Sync + 'static {
     /// The properties of the node.
     fn here(&self) -> NodeProperties;
-
-    /// True once the cluster is formed, so that requests can be processed.
-    fn is_ready(&self) -> bool;
 
     /// What the node has rejected since its start.
     fn turned_away(&self) -> TurnedAway;
@@ -116,7 +115,7 @@ impl From<NodeInfo> for KnownNode {
 
 /// What the checkup asks of a node that has sockets of its own.
 #[async_trait]
-pub trait RunningNode: Send + Sync {
+pub(crate) trait RunningNode: Send + Sync {
     /// Why this node does not vote although `--voters` names it; none if it does, or need not.
     fn missing_vote(&self) -> Option<String>;
 
@@ -133,4 +132,4 @@ pub trait RunningNode: Send + Sync {
 }
 
 /// How long an attempt took, and why it has failed.
-pub type Greeted = (Duration, Result<(), String>);
+pub(crate) type Greeted = (Duration, Result<(), String>);

@@ -1,7 +1,7 @@
 //! The REST API, for users, programs, and the other nodes.
 
 mod apps;
-pub mod backend;
+pub(crate) mod backend;
 mod changes;
 pub(super) mod http;
 mod nodes;
@@ -23,34 +23,33 @@ use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
 
 use crate::cluster::metrics::Metrics;
 use crate::cluster::security::{Access, NodeToken, random};
-pub use crate::cluster::types::errors::{self, Code, Problem};
-pub use crate::cluster::types::{self, HOP_HEADER, REQUEST_TIME_MAX, STALE_HEADER};
+pub(crate) use crate::cluster::types::errors::{Code, Problem};
+pub(crate) use crate::cluster::types::{self, HOP_HEADER, REQUEST_TIME_MAX};
 use crate::runtime::advice::for_cluster;
 use crate::runtime::commit_log;
-pub use apps::binaries::{Digest, PeerBinaries};
-pub use apps::dates::DateNotes;
+pub(crate) use apps::binaries::{Digest, PeerBinaries};
+pub(crate) use apps::dates::DateNotes;
 use apps::describe::Describer;
-pub use backend::{
-    Backend, KnownNode, LocalProcess, LogTail, NodeProperties, ProcessExit, TurnedAway,
-};
-pub use http::bodies;
-pub use http::origins::WebOrigins;
+pub(crate) use backend::{Backend, KnownNode, LocalProcess, LogTail, ProcessExit};
+#[cfg(test)]
+pub(crate) use backend::{NodeProperties, TurnedAway};
+pub(crate) use http::bodies;
+pub(crate) use http::origins::WebOrigins;
 use http::peers::OtherNodes;
-pub use http::peers::Peers;
-pub use http::serve::{RestServer, ServeError, listen, serve};
-pub use nodes::incidents::LedTerms;
-pub use routes::openapi;
+pub(crate) use http::peers::Peers;
+pub(crate) use http::serve::{RestServer, ServeError, listen, serve};
+pub(crate) use nodes::incidents::LedTerms;
 
 /// Maximum size of a JSON body in bytes: a submission has at most 16 KiB, a list of voters less.
-pub const BODY_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const BODY_BYTES_MAX: usize = 256 * 1024;
 /// Time limit of requests that wait for an epoch: savepoints, which also copy the state, changes of
 /// the quarantine, and another parallelism.
-pub const SAVEPOINT_TIME_MAX: Duration = Duration::from_secs(600);
+pub(crate) const SAVEPOINT_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// The handle that all handlers share. It asks the masters, and leads to the parts of the server,
 /// each of which keeps its state to itself.
 #[derive(Clone)]
-pub struct Api(Arc<Inner>);
+pub(crate) struct Api(Arc<Inner>);
 
 struct Inner {
     backend: Arc<dyn Backend>,
@@ -76,13 +75,14 @@ impl std::fmt::Debug for Api {
 impl Api {
     /// The REST API of a node, which sends requests to the other nodes through `peers`.
     #[must_use]
-    pub fn new(backend: Arc<dyn Backend>, access: Access, peers: Peers) -> Self {
+    #[cfg(test)]
+    pub(crate) fn new(backend: Arc<dyn Backend>, access: Access, peers: Peers) -> Self {
         Self::with_origins(backend, access, peers, WebOrigins::default())
     }
 
     /// The same, for a node that has names and serves pages of other origins.
     #[must_use]
-    pub fn with_origins(
+    pub(crate) fn with_origins(
         backend: Arc<dyn Backend>,
         access: Access,
         peers: Peers,
@@ -295,6 +295,6 @@ fn precedence(app: &AppStatus) -> (bool, bool, AppId) {
 
 /// The token by which this node identifies itself to other nodes.
 #[must_use]
-pub fn node_token(key: Option<&crate::cluster::security::ClusterKey>) -> Option<NodeToken> {
+pub(crate) fn node_token(key: Option<&crate::cluster::security::ClusterKey>) -> Option<NodeToken> {
     key.map(NodeToken::of)
 }

@@ -183,7 +183,7 @@ pub(super) fn router(api: Api) -> Router {
 
 /// The OpenAPI document of the REST API.
 #[must_use]
-pub fn openapi() -> OpenApi {
+pub(crate) fn openapi() -> OpenApi {
     let (_, mut document) = all().split_for_parts();
     let scheme = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
     let components = document.components.get_or_insert_default();

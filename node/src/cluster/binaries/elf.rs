@@ -21,7 +21,7 @@ const BUILD_ID: (u32, &[u8]) = (3, b"GNU\0");
 
 /// Why a file is not a program for this machine.
 #[derive(Debug, thiserror::Error)]
-pub enum ElfError {
+pub(crate) enum ElfError {
     /// It is not an ELF file.
     #[error(
         "the file is not a program for Linux (not an ELF file): build the job on Linux, and submit \

@@ -20,14 +20,13 @@ use tokio::runtime::Handle;
 use tokio::task::{JoinError, spawn_blocking};
 
 use crate::cluster::os::remove_entries;
-pub use elf::ElfError;
-pub(crate) use elf::build_id;
+pub(crate) use elf::{ElfError, build_id};
 
 #[cfg(test)]
 mod tests;
 
 /// Maximum size of a binary: debug builds with all their symbols are smaller.
-pub const BINARY_BYTES_MAX: u64 = 1 << 30;
+pub(crate) const BINARY_BYTES_MAX: u64 = 1 << 30;
 /// Bytes of a hash.
 const HASH_BYTES: usize = 32;
 /// Bytes to read at once.
@@ -35,7 +34,7 @@ const READ_BYTES: usize = 128 * 1_024;
 
 /// Why a binary is not available.
 #[derive(Debug, thiserror::Error)]
-pub enum BinaryError {
+pub(crate) enum BinaryError {
     /// Its name is not a hash.
     #[error("the name of a binary is its SHA-256 of {HASH_BYTES} bytes, but {0} bytes were given")]
     Name(usize),
@@ -96,7 +95,7 @@ impl BinaryError {
 
 /// Fetches binaries that this node does not have.
 #[async_trait]
-pub trait BinarySource: Send + Sync + 'static {
+pub(crate) trait BinarySource: Send + Sync + 'static {
     /// Fetches the binary of this name from a node that has it, and writes it to `into`.
     ///
     /// # Errors
@@ -128,7 +127,7 @@ struct BinaryFolder {
 
 /// The binaries of a node.
 #[derive(Clone)]
-pub struct Binaries(Arc<BinaryFolder>);
+pub(crate) struct Binaries(Arc<BinaryFolder>);
 
 impl Binaries {
     /// The binaries in a folder, which must exist. Removes what interrupted uploads have left.
@@ -156,21 +155,21 @@ impl Binaries {
     }
 
     /// Sets the source from which missing binaries are fetched.
-    pub fn set_source(&self, source: Arc<dyn BinarySource>) {
+    pub(crate) fn set_source(&self, source: Arc<dyn BinarySource>) {
         // A second call has no effect: a node has one source.
         let _ = self.0.source.set(source);
     }
 
     /// The name of a binary: its hash in hexadecimal digits.
     #[must_use]
-    pub fn name(hash: &[u8]) -> String {
+    pub(crate) fn name(hash: &[u8]) -> String {
         hash.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     /// The path of a binary on this node; none if the node does not have it, or the name is not
     /// valid.
     #[must_use]
-    pub fn path(&self, name: &str) -> Option<PathBuf> {
+    pub(crate) fn path(&self, name: &str) -> Option<PathBuf> {
         let digits = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
         if name.len() != 2 * HASH_BYTES || !name.bytes().all(digits) {
             return None;
@@ -233,7 +232,7 @@ impl Binaries {
     ///
     /// # Errors
     /// If its file cannot be created.
-    pub fn upload(&self) -> Result<Upload, BinaryError> {
+    pub(crate) fn upload(&self) -> Result<Upload, BinaryError> {
         let mut options = OpenOptions::new();
         options.write(true).create_new(true).mode(0o755);
         loop {
@@ -255,7 +254,7 @@ impl Binaries {
     ///
     /// # Errors
     /// [`BinaryError`], for the user.
-    pub async fn get(&self, hash: &[u8]) -> Result<PathBuf, BinaryError> {
+    pub(crate) async fn get(&self, hash: &[u8]) -> Result<PathBuf, BinaryError> {
         if hash.len() != HASH_BYTES {
             return Err(BinaryError::Name(hash.len()));
         }
@@ -337,7 +336,7 @@ impl Binaries {
 }
 
 /// An upload of a binary. If it is dropped before it is finished, its file is removed.
-pub struct Upload {
+pub(crate) struct Upload {
     binaries: Binaries,
     path: PathBuf,
     /// None if the caller has given up while a part was being written.
@@ -368,7 +367,8 @@ impl Upload {
     ///
     /// # Errors
     /// If the binary becomes too large, or the disk is full.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), BinaryError> {
+    #[cfg(test)]
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), BinaryError> {
         match &mut self.content {
             Some(content) => content.write(bytes, &self.path),
             None => Err(self.given_up()),
@@ -379,7 +379,7 @@ impl Upload {
     ///
     /// # Errors
     /// See [`Self::write`].
-    pub async fn append(&mut self, bytes: Bytes) -> Result<(), BinaryError> {
+    pub(crate) async fn append(&mut self, bytes: Bytes) -> Result<(), BinaryError> {
         let mut content = self.content.take().ok_or_else(|| self.given_up())?;
         let path = self.path.clone();
         let writing = spawn_blocking(move || {
@@ -408,7 +408,7 @@ impl Upload {
     ///
     /// # Errors
     /// If the binary cannot run on this machine, or cannot be stored.
-    pub fn finish(mut self) -> Result<Vec<u8>, BinaryError> {
+    pub(crate) fn finish(mut self) -> Result<Vec<u8>, BinaryError> {
         let path = self.path.clone();
         let failed = |error: io::Error| BinaryError::of(&path, error);
         let content = self.content.take().ok_or_else(|| self.given_up())?;

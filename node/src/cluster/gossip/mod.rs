@@ -68,7 +68,7 @@ mod key {
 
 /// A node as gossip knows it.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct NodeInfo {
+pub(crate) struct NodeInfo {
     /// The node.
     pub node: NodeId,
     /// The address on which it listens for other nodes and the processes of jobs.
@@ -138,7 +138,7 @@ pub(crate) enum GossipError {
 
 /// The gossip of a node.
 #[derive(Clone)]
-pub struct Gossip {
+pub(crate) struct Gossip {
     handle: Arc<ChitchatHandle>,
     nodes: Arc<Mutex<Vec<NodeInfo>>>,
     changed: watch::Receiver<u64>,
@@ -196,14 +196,14 @@ impl Gossip {
 
     /// All nodes that have been heard, including this one, ordered by id.
     #[must_use]
-    pub fn nodes(&self) -> Vec<NodeInfo> {
+    pub(crate) fn nodes(&self) -> Vec<NodeInfo> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Datagrams that were dropped since the start: from outside the cluster, damaged, or
     /// duplicates.
     #[must_use]
-    pub fn dropped(&self) -> u64 {
+    pub(crate) fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 

@@ -23,16 +23,15 @@ use prometheus::{Encoder as _, IntCounterVec, Opts, Registry, TextEncoder};
 use crate::cluster::security::CertificateExpiry;
 use crate::cluster::types::node::{KnownNode, LocalProcess, TurnedAway};
 use crate::cluster::types::{AppSummary, MetricFamily, MetricsQuery};
-pub use crate::dashboard::activity::Recorder;
-pub(crate) use crate::dashboard::activity::{RollBack, since_epoch};
-pub use crate::dashboard::prometheus::{CONTENT_TYPE, SERIES_MAX};
+pub(crate) use crate::dashboard::activity::{Recorder, RollBack, since_epoch};
+pub(crate) use crate::dashboard::prometheus::{CONTENT_TYPE, SERIES_MAX};
 use crate::dashboard::prometheus::{Families, apps, own, tasks};
 use moves::MoveCounter;
 pub(crate) use proc::usage;
 
 /// The state of a node from which its metrics are computed.
 #[derive(Clone, Debug, Default)]
-pub struct Scrape {
+pub(crate) struct Scrape {
     /// The state of the cluster from the masters; none if they do not answer.
     pub cluster: Option<ClusterStatus>,
     /// The apps that have not ended, and those that have failed and were not started again. Only
@@ -50,7 +49,7 @@ pub struct Scrape {
 
 /// The metrics of a node.
 #[derive(Clone, Debug)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     node: NodeId,
     registry: Registry,
     requests: IntCounterVec,
@@ -62,7 +61,7 @@ pub struct Metrics {
 impl Metrics {
     /// The metrics of this node, in a registry of their own.
     #[must_use]
-    pub fn new(node: NodeId) -> Self {
+    pub(crate) fn new(node: NodeId) -> Self {
         let registry = Registry::new();
         let requests =
             Opts::new("gear_http_requests_total", "REST requests, by endpoint and status");
@@ -74,7 +73,7 @@ impl Metrics {
 
     /// Counts a REST request that was answered. `endpoint` is the pattern of its route, of which
     /// there are few.
-    pub fn answered(&self, endpoint: &str, status: u16) {
+    pub(crate) fn answered(&self, endpoint: &str, status: u16) {
         self.requests.with_label_values(&[endpoint, &status.to_string()]).inc();
     }
 
@@ -119,7 +118,7 @@ impl Metrics {
     ///
     /// # Errors
     /// If the metrics cannot be encoded.
-    pub fn text(&self, scrape: Scrape) -> Result<Vec<u8>, prometheus::Error> {
+    pub(crate) fn text(&self, scrape: Scrape) -> Result<Vec<u8>, prometheus::Error> {
         let mut text = Vec::new();
         TextEncoder::new().encode(&self.families(&scrape, SystemTime::now()), &mut text)?;
         Ok(text)
@@ -127,7 +126,7 @@ impl Metrics {
 
     /// The selected metrics.
     #[must_use]
-    pub fn query(&self, scrape: Scrape, query: &MetricsQuery) -> Vec<MetricFamily> {
+    pub(crate) fn query(&self, scrape: Scrape, query: &MetricsQuery) -> Vec<MetricFamily> {
         query::run(&self.families(&scrape, SystemTime::now()), query)
     }
 }

@@ -16,15 +16,15 @@ use super::tokens::{TokenError, read_secret, write_secret};
 
 /// Days for which a certificate is valid: a year for a node, ten for an authority. That is long
 /// enough to plan the renewal, and short enough that a lost certificate expires.
-pub const NODE_DAYS: u64 = 365;
+pub(crate) const NODE_DAYS: u64 = 365;
 /// See [`NODE_DAYS`].
-pub const AUTHORITY_DAYS: u64 = 3_650;
+pub(crate) const AUTHORITY_DAYS: u64 = 3_650;
 /// New certificates are valid from this long before their creation, so that machines whose clocks
 /// are behind accept them at once. A day also covers a wrong time zone.
 const BACKDATED: Duration = Duration::from_secs(24 * 3_600);
 /// A name that the certificate of every node contains, besides the node's own: a process that
 /// connects to an address may not know which node listens there.
-pub const NODE_NAME: &str = "gear-node";
+pub(crate) const NODE_NAME: &str = "gear-node";
 /// Maximum number of hosts in a certificate.
 const HOSTS_MAX: usize = 64;
 
@@ -72,7 +72,7 @@ fn instead(path: &Path) -> &'static str {
 
 /// The files of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CertificateFiles {
+pub(crate) struct CertificateFiles {
     /// The certificate, in PEM format.
     pub certificate: PathBuf,
     /// Its private key, in PEM format, readable only by its owner.
@@ -114,7 +114,10 @@ impl CertificateFiles {
 ///
 /// # Errors
 /// If it exists already, or the files cannot be written.
-pub fn init_authority(folder: &Path, days: u64) -> Result<CertificateFiles, CertificateError> {
+pub(crate) fn init_authority(
+    folder: &Path,
+    days: u64,
+) -> Result<CertificateFiles, CertificateError> {
     let made = CertificateFiles { certificate: folder.join("ca.pem"), key: folder.join("ca.key") };
     made.check_new()?;
     let mut params = parameters("Gear cluster authority", &[], days)?;
@@ -131,7 +134,7 @@ pub fn init_authority(folder: &Path, days: u64) -> Result<CertificateFiles, Cert
 /// # Errors
 /// If the folder has no authority, the name or a host is not valid, or the certificate exists
 /// already.
-pub fn node(
+pub(crate) fn node(
     folder: &Path,
     name: &str,
     hosts: &[String],
@@ -145,7 +148,7 @@ pub fn node(
 ///
 /// # Errors
 /// If the folder has no authority, or the name or a host is not valid. The old files then remain.
-pub fn replace_node(
+pub(crate) fn replace_node(
     folder: &Path,
     name: &str,
     hosts: &[String],

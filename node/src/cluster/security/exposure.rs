@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The addresses on which a node is to listen, and how they are secured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Listening {
+pub(crate) struct Listening {
     /// For other nodes and the processes of jobs.
     pub nodes: SocketAddr,
     /// REST.
@@ -21,7 +21,7 @@ pub struct Listening {
 
 /// How open a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exposure {
+pub(crate) enum Exposure {
     /// Only this machine can reach it.
     Loopback,
     /// Other machines can reach it, but must authenticate.
@@ -33,7 +33,7 @@ pub enum Exposure {
 impl Exposure {
     /// The warning that every user of the node should see; none if there is none.
     #[must_use]
-    pub const fn warning(self) -> Option<&'static str> {
+    pub(crate) const fn warning(self) -> Option<&'static str> {
         match self {
             Self::Insecure => Some(
                 "INSECURE: everybody who can reach this node's ports has full access to the \
@@ -46,7 +46,7 @@ impl Exposure {
 
 /// Why a node refuses to listen on these addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ExposureError {
+pub(crate) enum ExposureError {
     /// Other machines could connect to the node without authentication.
     #[error(
         "other machines can reach --listen {0}, but the node has no certificates: create them with \
@@ -75,7 +75,7 @@ impl Listening {
     ///
     /// # Errors
     /// If other machines could use it without authentication, and `--insecure` was not given.
-    pub const fn exposure(self) -> Result<Exposure, ExposureError> {
+    pub(crate) const fn exposure(self) -> Result<Exposure, ExposureError> {
         let (nodes, http) = (is_open(self.nodes), is_open(self.http));
         if self.insecure {
             // This holds even if only this machine can reach the node: the operator is to see the

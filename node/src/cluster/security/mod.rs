@@ -1,15 +1,15 @@
 //! Access control: tokens, certificates, and the rules for when they are required.
 
-pub mod certificates;
-pub mod exposure;
-pub mod own;
-pub mod tls;
-pub mod tokens;
+pub(crate) mod certificates;
+pub(crate) mod exposure;
+pub(crate) mod own;
+pub(crate) mod tls;
+pub(crate) mod tokens;
 
 pub(crate) use crate::runtime::quarantine::hex;
-pub use exposure::{Exposure, ExposureError, Listening};
-pub use own::{CertificateExpiry, OwnError};
-pub use tokens::{Access, ClusterKey, NodeToken, Principal, Role, TokenError, TokenFile};
+pub(crate) use exposure::{Exposure, ExposureError, Listening};
+pub(crate) use own::{CertificateExpiry, OwnError};
+pub(crate) use tokens::{Access, ClusterKey, NodeToken, Principal, Role, TokenError, TokenFile};
 
 /// The bytes of a hexadecimal text; none if it is not valid.
 pub(crate) fn unhex(text: &str) -> Option<Vec<u8>> {

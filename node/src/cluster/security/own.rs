@@ -17,16 +17,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The node warns of its certificate this long before it expires, which leaves time to create a new
 /// one.
-pub const WARN_BEFORE: Duration = Duration::from_secs(14 * 24 * 3_600);
+pub(crate) const WARN_BEFORE: Duration = Duration::from_secs(14 * 24 * 3_600);
 /// The same for the certificate of the authority: replacing it takes longer, because all nodes then
 /// need new certificates too.
-pub const AUTHORITY_WARN_BEFORE: Duration = Duration::from_secs(60 * 24 * 3_600);
+pub(crate) const AUTHORITY_WARN_BEFORE: Duration = Duration::from_secs(60 * 24 * 3_600);
 /// The last second of the year 9999, in seconds since 1970: no certificate lasts longer.
 const LAST: Duration = Duration::from_secs(253_402_300_799);
 
 /// Why other nodes would reject a node's certificate.
 #[derive(Debug, thiserror::Error)]
-pub enum OwnError {
+pub(crate) enum OwnError {
     /// A file is missing or damaged.
     #[error(transparent)]
     Files(#[from] TlsError),
@@ -109,7 +109,7 @@ fn system(time: UnixTime) -> SystemTime {
 
 /// When a node's own certificate and that of its authority expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CertificateExpiry {
+pub(crate) struct CertificateExpiry {
     /// When the node's own certificate expires.
     pub node: SystemTime,
     /// When the certificate of the authority expires; if the node trusts several, the last one.
@@ -119,7 +119,7 @@ pub struct CertificateExpiry {
 impl CertificateExpiry {
     /// Warnings for the operator about certificates that expire soon or have expired.
     #[must_use]
-    pub fn warnings(&self, files: &Files, now: SystemTime) -> Vec<String> {
+    pub(crate) fn warnings(&self, files: &Files, now: SystemTime) -> Vec<String> {
         let expires = |end: SystemTime| if end > now { "expires" } else { "expired" };
         let mut warnings = Vec::new();
         if self.node < now + WARN_BEFORE {
@@ -154,7 +154,7 @@ impl CertificateExpiry {
 ///
 /// # Errors
 /// If peers would reject it, or a file cannot be used.
-pub fn check(files: &Files, now: SystemTime) -> Result<CertificateExpiry, OwnError> {
+pub(crate) fn check(files: &Files, now: SystemTime) -> Result<CertificateExpiry, OwnError> {
     let (chain, trusted) = tls::own(files).map_err(|error| match error {
         TlsError::Unfit {
             error: Error::InconsistentKeys(InconsistentKeys::KeyMismatch), ..

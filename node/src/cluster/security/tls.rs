@@ -13,7 +13,7 @@ use super::tokens::{TokenError, read_secret};
 
 /// The certificate files of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Files {
+pub(crate) struct Files {
     /// The certificates of the trusted authorities, in PEM format.
     pub authority: PathBuf,
     /// The node's certificate, in PEM format.
@@ -96,7 +96,7 @@ pub(super) fn authorities(files: &Files) -> Result<Vec<CertificateDer<'static>>,
 ///
 /// # Errors
 /// If the file is missing or damaged.
-pub fn shown(files: &Files) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn shown(files: &Files) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     certificates(&files.certificate)
 }
 
@@ -111,7 +111,7 @@ fn key(files: &Files) -> Result<PrivateKeyDer<'static>, TlsError> {
 ///
 /// # Errors
 /// If the files are missing, damaged, or do not belong together.
-pub fn server(files: &Files) -> Result<ServerConfig, TlsError> {
+pub(crate) fn server(files: &Files) -> Result<ServerConfig, TlsError> {
     let chain = certificates(&files.certificate)?;
     let key = key(files)?;
     let unfit = |error| TlsError::Unfit { path: files.certificate.clone(), error };
@@ -130,7 +130,7 @@ pub fn server(files: &Files) -> Result<ServerConfig, TlsError> {
 ///
 /// # Errors
 /// If the file is missing or damaged.
-pub fn client(authority: Option<&Path>) -> Result<ClientConfig, TlsError> {
+pub(crate) fn client(authority: Option<&Path>) -> Result<ClientConfig, TlsError> {
     let roots = match authority {
         Some(path) => roots(path)?,
         None => RootCertStore::empty(),

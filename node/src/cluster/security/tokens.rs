@@ -22,7 +22,7 @@ const PREFIX: &str = "gear_";
 /// Random bytes of a token. This many cannot be guessed, so a plain hash is enough to store it.
 const TOKEN_BYTES: usize = 32;
 /// Maximum number of tokens in a file: each request is compared with all of them.
-pub const TOKENS_MAX: usize = 1_000;
+pub(crate) const TOKENS_MAX: usize = 1_000;
 /// Maximum number of bytes that are read of a secret's file.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// How often the file of the tokens is checked for changes: a revoked token is rejected after at
@@ -45,7 +45,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
     clap::ValueEnum,
 )]
 #[serde(rename_all = "snake_case")]
-pub enum Role {
+pub(crate) enum Role {
     /// Sees the cluster and its apps, but neither records nor logs.
     Viewer,
     /// Also stops and restarts apps, drains nodes, and sees records and logs.
@@ -70,7 +70,7 @@ impl std::fmt::Display for Role {
 
 /// The authenticated sender of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Principal {
+pub(crate) struct Principal {
     /// The name of the token, for logs.
     pub name: String,
     /// Its role.
@@ -135,12 +135,12 @@ struct Content {
 
 /// A file of tokens, readable only by its owner.
 #[derive(Clone, Debug)]
-pub struct TokenFile(PathBuf);
+pub(crate) struct TokenFile(PathBuf);
 
 impl TokenFile {
     /// The file at a path, which need not exist.
     #[must_use]
-    pub fn at(path: impl Into<PathBuf>) -> Self {
+    pub(crate) fn at(path: impl Into<PathBuf>) -> Self {
         Self(path.into())
     }
 
@@ -172,19 +172,14 @@ impl TokenFile {
 
     fn write(&self, tokens: Vec<StoredToken>) -> Result<(), TokenError> {
         let content = Content { tokens, ..Content::default() };
-        // Nodes of the releases refuse a file with a checksum, and may still get this one.
-        let text = match fs::read(&self.0).is_ok_and(|old| !checked_json::has_checksum(&old)) {
-            true => serde_json::to_vec_pretty(&content).expect("plain data"),
-            false => checked_json::encode(&content),
-        };
-        write_secret(&self.0, &text)
+        write_secret(&self.0, &checked_json::encode(&content))
     }
 
     /// The names and roles of all tokens.
     ///
     /// # Errors
     /// If the file cannot be used.
-    pub fn list(&self) -> Result<Vec<(String, Role)>, TokenError> {
+    pub(crate) fn list(&self) -> Result<Vec<(String, Role)>, TokenError> {
         Ok(self.read()?.into_iter().map(|kept| (kept.name, kept.role)).collect())
     }
 
@@ -192,7 +187,7 @@ impl TokenFile {
     ///
     /// # Errors
     /// If the name is in use, or the file cannot be used.
-    pub fn create(&self, name: &str, role: Role) -> Result<String, TokenError> {
+    pub(crate) fn create(&self, name: &str, role: Role) -> Result<String, TokenError> {
         let mut tokens = self.read()?;
         let fits = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
         if name.is_empty() || name.len() > 64 || !name.chars().all(fits) {
@@ -222,7 +217,7 @@ impl TokenFile {
     ///
     /// # Errors
     /// If the file cannot be used.
-    pub fn revoke(&self, name: &str) -> Result<bool, TokenError> {
+    pub(crate) fn revoke(&self, name: &str) -> Result<bool, TokenError> {
         let mut tokens = self.read()?;
         let count = tokens.len();
         tokens.retain(|kept| kept.name != name);
@@ -238,7 +233,7 @@ impl TokenFile {
 ///
 /// # Errors
 /// If it cannot be read, or if other users can read it.
-pub fn read_secret(path: &Path) -> Result<String, TokenError> {
+pub(crate) fn read_secret(path: &Path) -> Result<String, TokenError> {
     use std::io::Read as _;
     let unusable = |error| TokenError::Unusable { path: path.into(), error };
     let file = fs::File::open(path).map_err(unusable)?;
@@ -257,7 +252,7 @@ pub fn read_secret(path: &Path) -> Result<String, TokenError> {
 ///
 /// # Errors
 /// What the operating system says.
-pub fn write_secret(path: &Path, content: &[u8]) -> Result<(), TokenError> {
+pub(crate) fn write_secret(path: &Path, content: &[u8]) -> Result<(), TokenError> {
     durable::create_folder(path.parent().unwrap_or(path), PRIVATE_FOLDER)
         .and_then(|()| durable::write(path, content, PRIVATE_FILE))
         .map_err(|error| TokenError::Unusable { path: path.into(), error })
@@ -269,7 +264,7 @@ fn digest(token: &str) -> [u8; 32] {
 
 /// The secret that the nodes of a cluster share.
 #[derive(Clone)]
-pub struct ClusterKey(Vec<u8>);
+pub(crate) struct ClusterKey(Vec<u8>);
 
 impl std::fmt::Debug for ClusterKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -280,14 +275,14 @@ impl std::fmt::Debug for ClusterKey {
 impl ClusterKey {
     /// A key of these bytes.
     #[must_use]
-    pub fn new(bytes: impl Into<Vec<u8>>) -> Self {
+    pub(crate) fn new(bytes: impl Into<Vec<u8>>) -> Self {
         Self(bytes.into())
     }
 
     /// Derives a key for one purpose. The cluster key and the keys for other purposes cannot be
     /// computed from it.
     #[must_use]
-    pub fn derive(&self, purpose: &str) -> [u8; 32] {
+    pub(crate) fn derive(&self, purpose: &str) -> [u8; 32] {
         let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("it takes keys of any length");
         mac.update(purpose.as_bytes());
         mac.finalize().into_bytes().into()
@@ -296,7 +291,7 @@ impl ClusterKey {
 
 /// The token that nodes send with requests to each other.
 #[derive(Clone)]
-pub struct NodeToken(String);
+pub(crate) struct NodeToken(String);
 
 impl std::fmt::Debug for NodeToken {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -307,13 +302,13 @@ impl std::fmt::Debug for NodeToken {
 impl NodeToken {
     /// The node token of a cluster, which is derived from its key.
     #[must_use]
-    pub fn of(key: &ClusterKey) -> Self {
+    pub(crate) fn of(key: &ClusterKey) -> Self {
         Self(format!("{PREFIX}node_{}", hex(&key.derive("gear rest between nodes 1"))))
     }
 
     /// The text that is sent in requests.
     #[must_use]
-    pub fn secret(&self) -> &str {
+    pub(crate) fn secret(&self) -> &str {
         &self.0
     }
 }
@@ -333,7 +328,7 @@ struct ValidTokens {
 
 /// Decides by their tokens who may send which requests.
 #[derive(Debug)]
-pub struct Access {
+pub(crate) struct Access {
     file: Option<TokenFile>,
     node: Option<[u8; 32]>,
     /// If there are no tokens, requests without a token get the role admin.
@@ -348,7 +343,7 @@ impl Access {
     ///
     /// # Errors
     /// If the file cannot be used.
-    pub fn new(
+    pub(crate) fn new(
         file: Option<TokenFile>,
         node: Option<&NodeToken>,
         open: bool,
@@ -367,13 +362,14 @@ impl Access {
 
     /// Gives everybody full access.
     #[must_use]
-    pub fn everybody() -> Self {
+    #[cfg(test)]
+    pub(crate) fn everybody() -> Self {
         Self::new(None, None, true).expect("there is no file")
     }
 
     /// True if there are tokens for users.
     #[must_use]
-    pub fn has_tokens(&self) -> bool {
+    pub(crate) fn has_tokens(&self) -> bool {
         !self.known.read().unwrap_or_else(PoisonError::into_inner).tokens.is_empty()
     }
 
@@ -433,7 +429,7 @@ impl Access {
     /// The sender of a request with this token, or without one; none if the request must be
     /// rejected.
     #[must_use]
-    pub fn principal(&self, token: Option<&str>) -> Option<Principal> {
+    pub(crate) fn principal(&self, token: Option<&str>) -> Option<Principal> {
         self.refresh();
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
         let Some(token) = token else {
@@ -569,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_file_is_refused_and_that_of_a_release_stays_without_a_checksum() {
+    fn a_changed_file_is_refused_and_one_without_a_checksum_gets_one() {
         let (_folder, file) = file();
         file.create("one", Role::Viewer).expect("it is made");
         let text = fs::read_to_string(&file.0).expect("it is there");
@@ -579,7 +575,7 @@ mod tests {
         fs::write(&file.0, released).expect("it is ours");
         file.create("two", Role::Admin).expect("it is made");
         assert_eq!(file.list().expect("it is whole").len(), 2);
-        assert!(!fs::read_to_string(&file.0).expect("it is there").contains("crc32c"));
+        assert!(fs::read_to_string(&file.0).expect("it is there").contains("crc32c"));
     }
 
     #[test]

@@ -36,10 +36,6 @@ impl Backend for ThisNode {
         }
     }
 
-    fn is_ready(&self) -> bool {
-        self.cluster.id().is_some()
-    }
-
     fn turned_away(&self) -> TurnedAway {
         let (connections, datagrams) = (self.cluster.turned_away(), self.cluster.gossip_dropped());
         TurnedAway { connections, datagrams }

@@ -1,14 +1,13 @@
 //! The cluster as seen from one of its nodes, for the REST API.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use gear_core::control::{Address, ClientRequest, ProcessId, Reply};
+use gear_core::control::{Address, ClientRequest, Reply};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{NodeId, RequestId};
 use gear_net::Handle;
@@ -63,7 +62,7 @@ struct ClusterState {
 
 /// The cluster as seen from one of its nodes.
 #[derive(Clone)]
-pub struct Cluster(Arc<ClusterState>);
+pub(crate) struct Cluster(Arc<ClusterState>);
 
 impl Cluster {
     pub(super) fn new(parts: Parts) -> Self {
@@ -116,13 +115,13 @@ impl Cluster {
     }
 
     /// Sends a request to the leader of the masters, and waits for the reply.
-    pub async fn request(&self, request: ClientRequest) -> Reply {
+    pub(crate) async fn request(&self, request: ClientRequest) -> Reply {
         self.request_as(self.next_request(), request).await
     }
 
     /// Like [`Self::request`], with an id from the caller: repeated with the same id, the request
     /// takes effect once.
-    pub async fn request_as(&self, id: RequestId, request: ClientRequest) -> Reply {
+    pub(crate) async fn request_as(&self, id: RequestId, request: ClientRequest) -> Reply {
         let refused = |reason: String| Reply::Refused { reason };
         match self.ask(id, request).await {
             Answer::Reply(reply) => reply,
@@ -140,12 +139,12 @@ impl Cluster {
 
     /// Like [`Self::request_as`], but also returns the answer of the node itself if no master has
     /// replied.
-    pub async fn ask(&self, id: RequestId, request: ClientRequest) -> Answer {
+    pub(crate) async fn ask(&self, id: RequestId, request: ClientRequest) -> Answer {
         self.command(Command::Request { id, request }, "no master has answered").await
     }
 
     /// Lets this node's master begin a new data folder after the old one was lost.
-    pub async fn readmit(&self) -> Answer {
+    pub(crate) async fn readmit(&self) -> Answer {
         self.command(Command::Readmit, "the node has not answered").await
     }
 
@@ -168,31 +167,31 @@ impl Cluster {
 
     /// Incoming connections that were closed because the peer was not accepted.
     #[must_use]
-    pub fn turned_away(&self) -> u64 {
+    pub(crate) fn turned_away(&self) -> u64 {
         self.0.formed.get().map_or(0, |(_, handle)| handle.turned_away())
     }
 
     /// The id of the cluster; none until it is formed.
     #[must_use]
-    pub fn id(&self) -> Option<u64> {
+    pub(crate) fn id(&self) -> Option<u64> {
         self.0.formed.get().map(|(cluster, _)| *cluster)
     }
 
     /// This node.
     #[must_use]
-    pub fn node(&self) -> NodeId {
+    pub(crate) fn node(&self) -> NodeId {
         self.0.parts.node
     }
 
     /// When this process started.
     #[must_use]
-    pub fn started(&self) -> SystemTime {
+    pub(crate) fn started(&self) -> SystemTime {
         self.0.started
     }
 
     /// All nodes that gossip knows, including this one.
     #[must_use]
-    pub fn nodes(&self) -> Vec<NodeInfo> {
+    pub(crate) fn nodes(&self) -> Vec<NodeInfo> {
         self.0.parts.gossip.nodes()
     }
 
@@ -203,19 +202,19 @@ impl Cluster {
 
     /// Gossip datagrams that were dropped since the start.
     #[must_use]
-    pub fn gossip_dropped(&self) -> u64 {
+    pub(crate) fn gossip_dropped(&self) -> u64 {
         self.0.parts.gossip.dropped()
     }
 
     /// The jobs' processes on this node.
     #[must_use]
-    pub fn children(&self) -> &ChildTable {
+    pub(crate) fn children(&self) -> &ChildTable {
         &self.0.parts.table
     }
 
     /// The jobs' binaries on this node.
     #[must_use]
-    pub fn binaries(&self) -> &Binaries {
+    pub(crate) fn binaries(&self) -> &Binaries {
         &self.0.parts.binaries
     }
 
@@ -236,35 +235,20 @@ impl Cluster {
 
     /// The checkpoint store.
     #[must_use]
-    pub fn checkpoints(&self) -> &CheckpointStore {
+    pub(crate) fn checkpoints(&self) -> &CheckpointStore {
         &self.0.parts.checkpoints
     }
 
     /// The configuration of this node.
     #[must_use]
-    pub fn config(&self) -> &Config {
+    pub(crate) fn config(&self) -> &Config {
         &self.0.parts.config
     }
 
     /// The folder with the logs of processes.
     #[must_use]
-    pub fn logs(&self) -> PathBuf {
+    pub(crate) fn logs(&self) -> PathBuf {
         self.0.parts.folder.logs()
-    }
-
-    /// The last lines that a process has printed on this node, at most this many bytes.
-    ///
-    /// # Errors
-    /// The error of the operating system: not found if the process has printed nothing on this
-    /// node.
-    pub fn log(&self, process: ProcessId, bytes: u64) -> io::Result<Vec<u8>> {
-        crate::cluster::logs::tail(&self.0.parts.folder.logs(), process, bytes)
-    }
-
-    /// The folder of keys and tokens.
-    #[must_use]
-    pub fn secrets(&self) -> PathBuf {
-        self.0.parts.folder.secrets()
     }
 }
 

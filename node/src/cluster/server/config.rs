@@ -13,14 +13,14 @@ use serde::Deserialize;
 
 use super::security::SecurityOptions;
 use crate::cluster::api::WebOrigins;
-pub use crate::cluster::supervisor::cgroups::CgroupUse;
+pub(crate) use crate::cluster::supervisor::cgroups::CgroupUse;
 use crate::job::options::{cores, machine_memory, parse_bytes, parse_duration};
 use crate::job::process::ports::{JobPorts, PortRange};
 
 /// The default of `--listen`.
 const LISTEN: &str = "127.0.0.1:7400";
 /// The default of `--http`.
-pub const HTTP: &str = "127.0.0.1:7480";
+pub(crate) const HTTP: &str = "127.0.0.1:7480";
 /// The default of `--data`.
 const DATA: &str = "gear-data";
 /// The default of `--drain-timeout`: less than the 30 s after which systemd and Kubernetes kill the
@@ -31,7 +31,7 @@ const LOG_LEVEL: &str = "info,chitchat=warn";
 
 /// The options of `gear-node start`. Its help says where they can be given.
 #[derive(Args, Clone, Debug, Default)]
-pub struct StartOptions {
+pub(crate) struct StartOptions {
     /// Folder for everything that the node stores [default: gear-data]
     #[arg(long, env = "GEAR_NODE_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
@@ -162,7 +162,7 @@ pub struct StartOptions {
 /// How a node does network I/O.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub enum TransportKind {
+pub(crate) enum TransportKind {
     /// io_uring on Linux 6.1 or later, if the kernel allows it. Otherwise epoll.
     #[default]
     Auto,
@@ -175,7 +175,7 @@ pub enum TransportKind {
 impl TransportKind {
     /// The name by which `gear_net` chooses the transport.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Auto => "auto",
             Self::Uring => "io_uring",
@@ -187,7 +187,7 @@ impl TransportKind {
 /// Whether executors share memory with others of the same machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub enum SharedMemoryUse {
+pub(crate) enum SharedMemoryUse {
     /// With all that run as the same user, in the same container.
     #[default]
     Auto,
@@ -198,7 +198,7 @@ pub enum SharedMemoryUse {
 /// The format of the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     /// Text for people.
     #[default]
     Text,
@@ -246,7 +246,7 @@ struct FileOptions {
 
 /// Why the configuration of a node is not valid.
 #[derive(Debug, thiserror::Error)]
-pub enum ConfigError {
+pub(crate) enum ConfigError {
     /// The file cannot be read.
     #[error("the file {} of --config cannot be read: {reason}", path.display())]
     File {
@@ -269,7 +269,7 @@ pub enum ConfigError {
 
 /// The complete configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Config {
+pub(crate) struct Config {
     /// The data folder.
     pub data: PathBuf,
     /// The address on which it listens for other nodes and the processes of jobs.
@@ -325,7 +325,7 @@ impl Config {
     ///
     /// # Errors
     /// [`ConfigError`], for the user.
-    pub fn resolve(options: StartOptions) -> Result<Self, ConfigError> {
+    pub(crate) fn resolve(options: StartOptions) -> Result<Self, ConfigError> {
         let file = match &options.config {
             None => FileOptions::default(),
             Some(path) => {

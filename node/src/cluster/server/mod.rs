@@ -46,16 +46,15 @@ use tokio::task::JoinSet;
 use addresses::reached_at;
 use backend::ThisNode;
 use checkpoints::WrongStore;
-pub use cluster::Cluster;
-pub(crate) use config::parse_job_ports;
-pub use config::{
-    CgroupUse, Config, ConfigError, HTTP, LogFormat, SharedMemoryUse, StartOptions, TransportKind,
+pub(crate) use cluster::Cluster;
+pub(crate) use config::{
+    Config, ConfigError, HTTP, LogFormat, SharedMemoryUse, StartOptions, TransportKind,
+    parse_job_ports,
 };
 use control::{Control, Orders, Running};
 use folder::{FolderError, Identity};
 use foreign::ForeignNodes;
 use listening::Listening;
-pub use security::SecurityOptions;
 use security::{Secured, SecurityError};
 use stored::StoredIdentity;
 use watcher::ClusterWatcher;
@@ -69,7 +68,7 @@ use crate::cluster::security::own::KnownExpiry;
 use crate::cluster::supervisor::FoundStore;
 use crate::cluster::supervisor::cgroups::{self, CgroupError, Cgroups};
 use crate::cluster::supervisor::{ChildConfig, ChildTable};
-pub use crate::job::process::ports::PortRange;
+pub(crate) use crate::job::process::ports::PortRange;
 use crate::runtime::drivers::store::{CheckpointStore, StoreError};
 use crate::runtime::drivers::transport::{Certificates, TransportConfig, TransportError};
 use crate::runtime::print;
@@ -141,13 +140,8 @@ enum StartError {
     },
 }
 
-/// Runs a node until a signal stops it.
-pub fn start(options: StartOptions) -> ExitCode {
-    start_with(options, Scheduler::default())
-}
-
-/// Runs a node with a user's own scheduling strategies until a signal stops it.
-pub fn start_with(options: StartOptions, scheduler: Scheduler) -> ExitCode {
+/// Runs a node with these scheduling strategies until a signal stops it.
+pub(crate) fn start_with(options: StartOptions, scheduler: Scheduler) -> ExitCode {
     let ended = Config::resolve(options).map_err(StartError::from).and_then(|mut config| {
         config.scheduler = scheduler;
         start_logging(&config);

@@ -21,7 +21,7 @@ const KEY_BYTES_MIN: usize = 16;
 /// Certificates, keys and tokens of a node.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub struct SecurityOptions {
+pub(crate) struct SecurityOptions {
     /// Certificate of the cluster's authority (CA); `gear-node cert` creates it
     #[arg(long, env = "GEAR_NODE_CA", value_name = "FILE")]
     pub ca: Option<PathBuf>,

@@ -39,7 +39,7 @@ const FIRST_TO_END: &str = "1000";
 
 /// Why a binary did not describe its job.
 #[derive(Debug, thiserror::Error)]
-pub enum DescribeError {
+pub(crate) enum DescribeError {
     /// It could not be run.
     #[error("the binary cannot be run: {}{}", .0, how_to_run(.0))]
     Run(io::Error),
@@ -89,7 +89,7 @@ impl Description {
     ///
     /// # Errors
     /// [`DescribeError`], for the user.
-    pub async fn of(binary: &Path, arguments: &[String]) -> Result<Self, DescribeError> {
+    pub(crate) async fn of(binary: &Path, arguments: &[String]) -> Result<Self, DescribeError> {
         let mut command = Command::new(binary);
         command.args(arguments).env_clear().envs(chosen()).env(DESCRIBE, "1");
         let (status, out, err) = answer(command, String::new(), DESCRIBE_TIMEOUT).await?;

@@ -7,9 +7,8 @@ mod environment;
 mod store;
 mod table;
 
-pub use ask::DescribeError;
 pub(crate) use ask::{input_files, misfits, output_obstacle, streams};
 pub(crate) use children::{ChildConfig, Children};
 pub(crate) use environment::pass_variables;
 pub(crate) use store::FoundStore;
-pub use table::{ChildInfo, ChildState, ChildTable};
+pub(crate) use table::{ChildState, ChildTable};

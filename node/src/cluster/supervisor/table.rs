@@ -26,7 +26,7 @@ const _: () = assert!(ANSWER_TIMEOUT.as_secs() > SAVEPOINT_DEADLINE.as_secs());
 
 /// The state of a child process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ChildState {
+pub(crate) enum ChildState {
     /// It is being launched, and does not listen yet.
     Starting,
     /// It listens.
@@ -45,15 +45,11 @@ pub enum ChildState {
 
 /// A child process.
 #[derive(Clone, Debug)]
-pub struct ChildInfo {
+pub(crate) struct ChildInfo {
     /// Its process id in the operating system; none before it was started.
     pub pid: Option<u32>,
-    /// When it was launched.
-    pub since: SystemTime,
     /// Its state.
     pub state: ChildState,
-    /// The last status that it has reported; none if it has not reported any, or has ended.
-    pub status: Option<Answer>,
 }
 
 /// A command for a child, and the channel for its answer.
@@ -61,7 +57,6 @@ pub(crate) type PendingCommand = (Command, oneshot::Sender<Answer>);
 
 #[derive(Debug)]
 struct Entry {
-    /// Its status is missing here: it can be large, so that all who need it share the next two.
     info: ChildInfo,
     /// The last metrics of its tasks, if it is an executor.
     figures: Option<Arc<ProcessFigures>>,
@@ -76,17 +71,11 @@ impl Entry {
     const fn has_ended(&self) -> bool {
         matches!(self.info.state, ChildState::Exited { .. })
     }
-
-    fn info(&self) -> ChildInfo {
-        let app = self.app.as_deref().map(|it| Answer::Status(Box::new(it.clone())));
-        let figures = self.figures.as_deref().map(|it| Answer::Figures(Box::new(it.clone())));
-        ChildInfo { status: app.or(figures), ..self.info.clone() }
-    }
 }
 
 /// The child processes of a node.
 #[derive(Clone, Debug, Default)]
-pub struct ChildTable {
+pub(crate) struct ChildTable {
     entries: Arc<Mutex<BTreeMap<ProcessId, Entry>>>,
     recorder: Arc<Recorder>,
 }
@@ -98,14 +87,14 @@ impl ChildTable {
 
     /// Remembers the reports of the app masters among them.
     #[must_use]
-    pub fn recorder(&self) -> &Recorder {
+    pub(crate) fn recorder(&self) -> &Recorder {
         &self.recorder
     }
 
     /// All processes that run on this node, and those that have ended recently.
     #[must_use]
-    pub fn list(&self) -> BTreeMap<ProcessId, ChildInfo> {
-        self.lock().iter().map(|(process, entry)| (*process, entry.info())).collect()
+    pub(crate) fn list(&self) -> BTreeMap<ProcessId, ChildInfo> {
+        self.lock().iter().map(|(process, entry)| (*process, entry.info.clone())).collect()
     }
 
     /// Those that run, with what they have reported last.
@@ -128,7 +117,7 @@ impl ChildTable {
 
     /// Those that have ended recently.
     #[must_use]
-    pub fn exits(&self) -> Vec<ProcessExit> {
+    pub(crate) fn exits(&self) -> Vec<ProcessExit> {
         let entries = self.lock();
         let ended = entries.iter().filter_map(|(&process, entry)| match &entry.info.state {
             ChildState::Exited { reason, at } => {
@@ -139,14 +128,8 @@ impl ChildTable {
         ended.collect()
     }
 
-    /// One of them.
-    #[must_use]
-    pub fn get(&self, process: ProcessId) -> Option<ChildInfo> {
-        self.lock().get(&process).map(Entry::info)
-    }
-
     /// Sends a command to a process on this node, and waits for the answer.
-    pub async fn command(&self, process: ProcessId, command: Command) -> Answer {
+    pub(crate) async fn command(&self, process: ProcessId, command: Command) -> Answer {
         let refused = |reason: String| Answer::Refused { reason };
         let commands = self.lock().get(&process).map(|entry| entry.commands.clone());
         let Some(commands) = commands else {
@@ -175,12 +158,7 @@ impl ChildTable {
     /// Adds a process that is about to be launched. Returns the commands that it will get.
     pub(crate) fn starts(&self, process: ProcessId, launch: u64) -> mpsc::Receiver<PendingCommand> {
         let (commands, asked) = mpsc::channel(COMMANDS_MAX);
-        let info = ChildInfo {
-            pid: None,
-            since: SystemTime::now(),
-            state: ChildState::Starting,
-            status: None,
-        };
+        let info = ChildInfo { pid: None, state: ChildState::Starting };
         let mut entries = self.lock();
         entries.insert(process, Entry { info, figures: None, app: None, commands, launch });
         let ended = entries.iter().filter_map(|(process, entry)| match &entry.info.state {
@@ -282,6 +260,6 @@ mod tests {
         table.starts(process(1), 1);
         table.starts(process(1), 2);
         table.note(process(1), 1, |info| info.pid = Some(1));
-        assert_eq!(table.get(process(1)).expect("it is there").pid, None);
+        assert_eq!(table.list()[&process(1)].pid, None);
     }
 }

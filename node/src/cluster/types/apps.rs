@@ -64,7 +64,7 @@ impl From<&AppStatus> for AppSummary {
 
 /// When an app was submitted and has ended, as far as a node knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AppDates {
+pub(crate) struct AppDates {
     /// The app.
     pub app: u64,
     /// When it was submitted, in seconds since 1970.
@@ -77,7 +77,7 @@ pub struct AppDates {
 
 /// A version of an app: one of the apps that have used the same state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct VersionInfo {
+pub(crate) struct VersionInfo {
     /// The number under which it runs or ran.
     pub app: u64,
     /// SHA-256 of its binary, in hexadecimal digits.
@@ -98,7 +98,7 @@ pub struct VersionInfo {
 
 /// What was submitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Spec {
+pub(crate) struct Spec {
     /// SHA-256 of the binary, in hexadecimal digits.
     pub binary: String,
     /// The job's arguments, with the options that were taken from the environment at submission.
@@ -140,7 +140,7 @@ impl From<&AppSpec> for Spec {
 
 /// A process and the node that it runs on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PlacedProcess {
+pub(crate) struct PlacedProcess {
     /// The app.
     pub app: u64,
     /// The number of the executor; null for the app master.
@@ -186,7 +186,7 @@ impl PlacedProcess {
 
 /// Everything about an app.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct AppDetail {
+pub(crate) struct AppDetail {
     /// The app in short.
     pub summary: AppSummary,
     /// The term of its app master.
@@ -204,7 +204,7 @@ pub struct AppDetail {
 
 /// An executor.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct ExecutorInfo {
+pub(crate) struct ExecutorInfo {
     /// The process and the node that it runs on.
     pub process: PlacedProcess,
     /// Its tasks, as it last reported them to the app master.
@@ -213,7 +213,7 @@ pub struct ExecutorInfo {
 
 /// The errors of an app.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AppErrors {
+pub(crate) struct AppErrors {
     /// Why the app has failed; null if it has not.
     pub outcome: Option<String>,
     /// Why it waits, or why one of its processes was last restarted; null if there is no reason.
@@ -224,7 +224,7 @@ pub struct AppErrors {
 
 /// A process that has exited.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AppFailure {
+pub(crate) struct AppFailure {
     /// The process.
     pub process: PlacedProcess,
     /// Why it has exited.
@@ -233,7 +233,7 @@ pub struct AppFailure {
 
 /// A savepoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct SavepointInfo {
+pub(crate) struct SavepointInfo {
     /// Its name.
     pub name: String,
     /// Its folder in the checkpoint store, as `submit --from` takes it.
@@ -249,7 +249,7 @@ pub struct SavepointInfo {
 
 /// The last lines of an app's logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Logs {
+pub(crate) struct Logs {
     /// One entry for each process and node.
     pub logs: Vec<LogEnd>,
     /// The nodes that did not answer, each with the reason.
@@ -258,7 +258,7 @@ pub struct Logs {
 
 /// The last lines of a process's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct LogEnd {
+pub(crate) struct LogEnd {
     /// The node that stores the log.
     pub node: String,
     /// The address of that node; missing if it is not known.

@@ -5,7 +5,7 @@ use utoipa::{IntoParams, ToSchema};
 
 /// The check-ups of all nodes, and what is wrong.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct ClusterCheckup {
+pub(crate) struct ClusterCheckup {
     /// The nodes, ordered by address.
     pub nodes: Vec<CheckedNode>,
     /// What is wrong, errors first; empty if all is well.
@@ -14,7 +14,7 @@ pub struct ClusterCheckup {
 
 /// A node that was asked for its check-up.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct CheckedNode {
+pub(crate) struct CheckedNode {
     /// The node.
     pub node: String,
     /// The address on which it listens for other nodes.
@@ -29,7 +29,7 @@ pub struct CheckedNode {
 
 /// What one node has found.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct NodeCheckup {
+pub(crate) struct NodeCheckup {
     /// The node.
     pub node: String,
     /// The address on which it listens for other nodes.
@@ -54,7 +54,7 @@ pub struct NodeCheckup {
 
 /// The ways from one node to another.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct PeerCheckup {
+pub(crate) struct PeerCheckup {
     /// The other node.
     pub node: String,
     /// The address on which it listens for other nodes.
@@ -75,7 +75,7 @@ pub struct PeerCheckup {
 
 /// One attempt to reach something.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Reach {
+pub(crate) struct Reach {
     /// What was tried.
     pub address: String,
     /// How long the attempt took.
@@ -86,7 +86,7 @@ pub struct Reach {
 
 /// Something that is wrong in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// How bad it is.
     pub severity: Severity,
     /// The nodes to look at.
@@ -100,7 +100,7 @@ pub struct Finding {
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub enum Severity {
+pub(crate) enum Severity {
     /// Apps cannot run as they should.
     Error,
     /// Apps run, but somebody should look at it.

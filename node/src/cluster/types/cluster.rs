@@ -13,21 +13,21 @@ use crate::cluster::types::node::KnownNode;
 
 /// The request has succeeded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Done {
+pub(crate) struct Done {
     /// What was done, as text.
     pub done: String,
 }
 
 /// The version of the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Version {
+pub(crate) struct Version {
     /// The version of the node.
     pub version: String,
 }
 
 /// The identity with which the request was made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Whoami {
+pub(crate) struct Whoami {
     /// The name of the token.
     pub name: String,
     /// Its role.
@@ -36,7 +36,7 @@ pub struct Whoami {
 
 /// Whether the node is ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Ready {
+pub(crate) struct Ready {
     /// True if it is.
     pub ready: bool,
     /// Why not.
@@ -46,7 +46,7 @@ pub struct Ready {
 
 /// The masters, and a summary of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct ClusterInfo {
+pub(crate) struct ClusterInfo {
     /// The cluster's number.
     pub cluster: String,
     /// The version of the node that answers.
@@ -79,7 +79,7 @@ pub struct ClusterInfo {
 
 /// A master that votes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Voter {
+pub(crate) struct Voter {
     /// Its node.
     pub node: String,
     /// The address on which its node listens.
@@ -92,7 +92,7 @@ pub struct Voter {
 
 /// The masters that vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Voters {
+pub(crate) struct Voters {
     /// The masters.
     pub voters: Vec<Voter>,
     /// True if the answer does not come from the leader and may be out of date.
@@ -111,7 +111,7 @@ pub(crate) fn voters(status: &ClusterStatus) -> Vec<Voter> {
 
 /// Slots and memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ResourcesInfo {
+pub(crate) struct ResourcesInfo {
     /// Slots; an executor takes at least one, and a slot stands for one thread.
     pub slots: u32,
     /// Bytes of memory.
@@ -126,7 +126,7 @@ impl From<Resources> for ResourcesInfo {
 
 /// A node as gossip knows it, with its worker as the masters know it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct NodeEntry {
+pub(crate) struct NodeEntry {
     /// The node.
     pub node: String,
     /// The address on which it listens for other nodes and the processes of jobs.
@@ -151,7 +151,7 @@ pub struct NodeEntry {
 
 /// A worker as the masters know it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct WorkerInfo {
+pub(crate) struct WorkerInfo {
     /// Its node.
     pub node: String,
     /// The address on which its node listens.
@@ -172,7 +172,7 @@ pub struct WorkerInfo {
 
 /// A node that gets no work, because it has failed checks that other nodes have passed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ShunnedNode {
+pub(crate) struct ShunnedNode {
     /// The node.
     pub node: String,
     /// The check that it has failed.

@@ -129,7 +129,7 @@ impl Problem {
 
     /// A problem with [`Code::NotFound`].
     #[must_use]
-    pub fn not_found(detail: impl Into<String>) -> Self {
+    pub(crate) fn not_found(detail: impl Into<String>) -> Self {
         Self::new(Code::NotFound, detail)
     }
 
@@ -140,7 +140,7 @@ impl Problem {
 
     /// The problem for a reply of the masters that is not the expected one.
     #[must_use]
-    pub fn of_reply(reply: &Reply) -> Self {
+    pub(crate) fn of_reply(reply: &Reply) -> Self {
         match reply {
             Reply::Refused { reason } => Self::new(Code::Refused, reason),
             Reply::NotLeader { .. } => Self::new(
@@ -154,7 +154,7 @@ impl Problem {
 
     /// The problem for an answer of a process that is not the expected one.
     #[must_use]
-    pub fn of_answer(answer: &Answer) -> Self {
+    pub(crate) fn of_answer(answer: &Answer) -> Self {
         match answer {
             Answer::Reply(reply) => Self::of_reply(reply),
             Answer::Refused { reason } => Self::new(Code::Refused, reason),

@@ -6,7 +6,7 @@ use utoipa::{IntoParams, ToSchema};
 /// What has happened lately, as far as the nodes remember it: each one forgets everything when it
 /// restarts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Incidents {
+pub(crate) struct Incidents {
     /// The incidents, the newest first; at most 1,000.
     pub incidents: Vec<Incident>,
     /// The nodes that did not answer, each with the reason.
@@ -15,7 +15,7 @@ pub struct Incidents {
 
 /// Something that has happened.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Incident {
+pub(crate) struct Incident {
     /// When, in seconds since 1970.
     pub at: f64,
     /// What kind of incident it is.
@@ -40,7 +40,7 @@ pub struct Incident {
 /// The kind of an incident.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum IncidentKind {
+pub(crate) enum IncidentKind {
     /// A process of an app has ended.
     Exit,
     /// Tasks were rolled back to the last committed epoch.
@@ -61,7 +61,7 @@ pub enum IncidentKind {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct IncidentsQuery {
+pub(crate) struct IncidentsQuery {
     /// The number or name of an app; by default the incidents of all apps and nodes.
     #[serde(default)]
     pub app: Option<String>,

@@ -47,7 +47,7 @@ pub struct SubmitRequest {
 /// Another version of an app. What is not given stays as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct UpdateRequest {
+pub(crate) struct UpdateRequest {
     /// SHA-256 of the new binary, in hexadecimal digits; the binary must have been uploaded.
     #[serde(default)]
     pub binary: Option<String>,
@@ -63,7 +63,7 @@ pub struct UpdateRequest {
 /// The version to which an app returns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct RollbackRequest {
+pub(crate) struct RollbackRequest {
     /// The number under which it ran; by default the last other version that worked.
     #[serde(default)]
     pub to: Option<u64>,
@@ -72,7 +72,7 @@ pub struct RollbackRequest {
 /// Another parallelism of an app. What is not given stays as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct ScaleRequest {
+pub(crate) struct ScaleRequest {
     /// Tasks of each processor, by its name or that of one of its operators.
     #[serde(default)]
     pub parallelism: BTreeMap<String, u32>,
@@ -83,7 +83,7 @@ pub struct ScaleRequest {
 
 /// What a change of an app would do, and whether it is possible.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ChangePreview {
+pub(crate) struct ChangePreview {
     /// The app that would be replaced.
     pub app: u64,
     /// Its name.
@@ -106,7 +106,7 @@ pub struct ChangePreview {
 
 /// What a processor has saved with the last committed epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct SavedState {
+pub(crate) struct SavedState {
     /// The processor.
     pub processor: String,
     /// Bytes of state.
@@ -119,7 +119,7 @@ pub struct SavedState {
 
 /// An app that was submitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Submitted {
+pub(crate) struct Submitted {
     /// Its number.
     pub app: u64,
     /// Its name.
@@ -139,7 +139,7 @@ pub struct Submitted {
 
 /// Whether a node finds the test object that another one has written to the checkpoint store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ProbeSeen {
+pub(crate) struct ProbeSeen {
     /// True if it does.
     pub found: bool,
     /// Why it cannot read its store; missing if it can.
@@ -157,7 +157,7 @@ pub struct SavepointRequest {
 
 /// A savepoint was taken.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct SavepointTaken {
+pub(crate) struct SavepointTaken {
     /// Its name.
     pub name: String,
     /// The epoch of which it is a copy.
@@ -172,7 +172,7 @@ pub struct SavepointTaken {
 /// Which masters are to vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct VotersRequest {
+pub(crate) struct VotersRequest {
     /// The new list of all voters; it may add or remove at most one.
     pub voters: Vec<Voter>,
 }
@@ -181,7 +181,7 @@ pub struct VotersRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct LogsQuery {
+pub(crate) struct LogsQuery {
     /// Bytes to return from the end of each log; 16 KiB by default. A node keeps the last 12 MiB of
     /// a log, and an answer has at most 16 MiB of all logs.
     #[serde(default)]
@@ -195,7 +195,7 @@ pub struct LogsQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct ViewQuery {
+pub(crate) struct ViewQuery {
     /// The name of the processor whose tasks to return.
     #[serde(default)]
     pub tasks: Option<String>,
@@ -205,7 +205,7 @@ pub struct ViewQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct HistoryQuery {
+pub(crate) struct HistoryQuery {
     /// The name of a processor; by default the history of the whole app.
     #[serde(default)]
     pub processor: Option<String>,
@@ -215,7 +215,7 @@ pub struct HistoryQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct RecordsQuery {
+pub(crate) struct RecordsQuery {
     /// Only the records of this object.
     #[serde(default)]
     pub object: Option<String>,
@@ -231,7 +231,7 @@ pub struct RecordsQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub struct MetricsQuery {
+pub(crate) struct MetricsQuery {
     /// A pattern for their names, in which `*` stands for any characters and `?` for one; all by
     /// default.
     #[serde(default)]
@@ -249,7 +249,7 @@ pub struct MetricsQuery {
 
 /// The samples of a metric.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct MetricFamily {
+pub(crate) struct MetricFamily {
     /// Its name.
     pub name: String,
     /// What it measures.
@@ -262,7 +262,7 @@ pub struct MetricFamily {
 
 /// A sample of a metric.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct MetricSample {
+pub(crate) struct MetricSample {
     /// Its labels.
     pub labels: BTreeMap<String, String>,
     /// Its value; for a histogram, the sum of all observations.
@@ -275,7 +275,7 @@ pub struct MetricSample {
 /// An event of `/api/v1/events`, which is sent each time its content has changed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Event {
+pub(crate) enum Event {
     /// The masters.
     Cluster(ClusterInfo),
     /// The nodes.

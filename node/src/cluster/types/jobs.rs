@@ -8,7 +8,7 @@ use crate::job::process::{Description, JobOption};
 
 /// A binary that was uploaded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Uploaded {
+pub(crate) struct Uploaded {
     /// The SHA-256 of the binary, in hexadecimal digits. Other requests name the binary by it.
     pub sha256: String,
 }
@@ -16,7 +16,7 @@ pub struct Uploaded {
 /// With which arguments to describe a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub struct DescribeRequest {
+pub(crate) struct DescribeRequest {
     /// The arguments of the job's command line.
     #[serde(default)]
     pub arguments: Vec<String>,
@@ -24,7 +24,7 @@ pub struct DescribeRequest {
 
 /// A job as its binary describes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct JobDescription {
+pub(crate) struct JobDescription {
     /// Its name.
     pub name: String,
     /// The version of Gear that it was built with.

@@ -9,72 +9,68 @@ mod autoscaling;
 mod checkup;
 mod cluster;
 mod declared;
-pub mod errors;
+pub(crate) mod errors;
 mod incidents;
 mod input;
 mod jobs;
 pub(crate) mod node;
 mod processes;
 
-pub use apps::{
+pub(crate) use apps::{
     AppDates, AppDetail, AppErrors, AppFailure, ExecutorInfo, LogEnd, Logs, PlacedProcess,
     SavepointInfo, Spec, VersionInfo,
 };
 pub(crate) use autoscaling::{AutoscaleRequest, AutoscaledApp, Autoscaling, ScalingDecision};
-pub use checkup::{
-    CheckedNode, ClusterCheckup, Finding, NodeCheckup, PeerCheckup, Reach, Severity,
+pub(crate) use checkup::{
+    CheckedNode, ClusterCheckup, Echo, EchoQuery, Finding, NodeCheckup, PeerCheckup, Reach,
+    Severity,
 };
-pub(crate) use checkup::{Echo, EchoQuery};
-pub use cluster::{
+pub(crate) use cluster::{
     ClusterInfo, Done, NodeEntry, Ready, ResourcesInfo, ShunnedNode, Version, Voter, Voters,
-    Whoami, WorkerInfo,
+    Whoami, WorkerInfo, has_left, is_forgotten, voters as cluster_voters,
 };
-pub(crate) use cluster::{has_left, is_forgotten, voters as cluster_voters};
 pub(crate) use declared::{Applied, ApplyAction, ApplyRequest};
-pub use incidents::{Incident, IncidentKind, Incidents, IncidentsQuery};
-pub use input::{
+pub(crate) use incidents::{Incident, IncidentKind, Incidents, IncidentsQuery};
+pub(crate) use input::{
     ChangePreview, Event, HistoryQuery, LogsQuery, MetricFamily, MetricSample, MetricsQuery,
     ProbeSeen, RecordsQuery, RollbackRequest, SavedState, SavepointRequest, SavepointTaken,
     ScaleRequest, SubmitRequest, Submitted, UpdateRequest, ViewQuery, VotersRequest,
 };
 
-pub(crate) use jobs::dag_of;
-pub use jobs::{DescribeRequest, JobDescription, Uploaded};
-pub use processes::{NodeProcesses, ProcessUsage};
+pub(crate) use jobs::{DescribeRequest, JobDescription, Uploaded, dag_of};
+pub(crate) use processes::{NodeProcesses, ProcessUsage};
 
 use gear_core::id::NodeId;
 
-pub use crate::dashboard::activity::{
-    AppActivity, AppHistory, AppLive, AppMetrics, AppState, AppSummary, AppView, AppWhy, Audit,
-    ClockHolder, ConnectorInfo, Dag, EdgeInfo, EpochInfo, Halt, HaltCause, LinkInfo, OpenEpoch,
-    OpenWindow, OwnMetric, ProcessorInfo, ProcessorView, QuarantineDropped, QuarantineGroup,
-    QuarantineReplayed, QuarantineSummary, QuarantinedObject, RegionInfo, RegionView, Rescaled,
-    TaskInfo,
+pub(crate) use crate::dashboard::activity::{
+    AppActivity, AppHistory, AppLive, AppMetrics, AppState, AppSummary, AppView, AppWhy,
+    ClockHolder, Dag, HaltCause, QuarantineDropped, QuarantineGroup, QuarantineReplayed,
+    QuarantineSummary, QuarantinedObject, TaskInfo,
 };
-pub use crate::dashboard::output::{OutputRecord, SinkOutput};
-pub use crate::dashboard::state::{KeyState, StateEntry, state_of_object};
+#[cfg(test)]
+pub(crate) use crate::dashboard::activity::{ConnectorInfo, Halt};
 
 /// The number of a node as text, as the REST API writes it.
 #[must_use]
-pub fn node_text(node: NodeId) -> String {
+pub(crate) fn node_text(node: NodeId) -> String {
     node.0.to_string()
 }
 
 /// The number of a node from text, as the REST API reads it.
 #[must_use]
-pub fn node_number(text: &str) -> Option<NodeId> {
+pub(crate) fn node_number(text: &str) -> Option<NodeId> {
     text.parse().ok().map(NodeId)
 }
 
 /// Marks a request that another node has forwarded: it is not forwarded again.
-pub const HOP_HEADER: &str = "x-gear-hop";
+pub(crate) const HOP_HEADER: &str = "x-gear-hop";
 
 /// A node sets this header if its answer may be out of date.
-pub const STALE_HEADER: &str = "x-gear-stale";
+pub(crate) const STALE_HEADER: &str = "x-gear-stale";
 
 /// Time limit of all requests except transfers, events and those that wait for an epoch. The leader
 /// answers within a second or two, even if it must be elected first.
-pub const REQUEST_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(30);
+pub(crate) const REQUEST_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(30);
 
 /// Memory of an app master, unless the nodes have less: it holds metrics and the records of epochs.
 /// If it had more, other apps would find free slots, but no memory for their executors.

@@ -9,7 +9,7 @@ use gear_core::id::NodeId;
 
 /// A node as gossip knows it.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct KnownNode {
+pub(crate) struct KnownNode {
     /// The node.
     pub node: NodeId,
     /// The address on which it listens for other nodes and the processes of jobs.
@@ -28,7 +28,7 @@ pub struct KnownNode {
 
 /// A process that runs on this node.
 #[derive(Clone, Debug)]
-pub struct LocalProcess {
+pub(crate) struct LocalProcess {
     /// The process.
     pub process: ProcessId,
     /// Its process id in the operating system; none if it has none.
@@ -41,7 +41,7 @@ pub struct LocalProcess {
 
 /// A process that has ended on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProcessExit {
+pub(crate) struct ProcessExit {
     /// The process.
     pub process: ProcessId,
     /// When it has ended.
@@ -53,7 +53,7 @@ pub struct ProcessExit {
 /// Connections and datagrams that a node has rejected because they were not from its cluster, or
 /// did not follow the protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TurnedAway {
+pub(crate) struct TurnedAway {
     /// Incoming connections that were closed before the peer was accepted.
     pub connections: u64,
     /// Gossip datagrams that were dropped: from outside the cluster, damaged, or duplicates.
@@ -62,7 +62,7 @@ pub struct TurnedAway {
 
 /// The last lines of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogTail {
+pub(crate) struct LogTail {
     /// The process, named like the file of its log.
     pub process: String,
     /// The last bytes.

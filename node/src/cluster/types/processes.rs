@@ -9,7 +9,7 @@ use crate::cluster::types::node::Usage;
 
 /// The processes of a node, and what they use.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct NodeProcesses {
+pub(crate) struct NodeProcesses {
     /// When this was measured, in seconds since 1970. The processor time since an earlier answer,
     /// divided by the time between the two, is the share of a core.
     pub at: f64,
@@ -21,7 +21,7 @@ pub struct NodeProcesses {
 
 /// What a process uses.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct ProcessUsage {
+pub(crate) struct ProcessUsage {
     /// The app; null for the node's own process.
     pub app: Option<u64>,
     /// The number of the executor; null for an app master.

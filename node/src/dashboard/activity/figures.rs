@@ -18,7 +18,7 @@ use super::{Halt, TaskInfo, moment, seconds, since_epoch};
 /// The state of an app, as its app master reports it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct AppLive {
+pub(crate) struct AppLive {
     /// The term of the app master.
     pub term: u64,
     /// What the app master is doing.
@@ -58,7 +58,7 @@ pub struct AppLive {
 /// An epoch that is not committed yet.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct OpenEpoch {
+pub(crate) struct OpenEpoch {
     /// The epoch.
     pub epoch: u64,
     /// Seconds since it was started.
@@ -73,7 +73,7 @@ pub struct OpenEpoch {
 /// An epoch that was committed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct EpochInfo {
+pub(crate) struct EpochInfo {
     /// The epoch.
     pub epoch: u64,
     /// Seconds from its start to its commit.
@@ -88,7 +88,7 @@ pub struct EpochInfo {
 /// A region: a group of tasks that are rolled back together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct RegionInfo {
+pub(crate) struct RegionInfo {
     /// The tasks.
     pub tasks: Vec<String>,
     /// `down`, `deploying` or `running`.
@@ -100,7 +100,7 @@ pub struct RegionInfo {
 /// The task that holds back the watermark of the app.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct ClockHolder {
+pub(crate) struct ClockHolder {
     /// The task.
     pub task: String,
     /// Its processor.
@@ -121,7 +121,7 @@ pub struct ClockHolder {
 /// A processor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct ProcessorInfo {
+pub(crate) struct ProcessorInfo {
     /// Its position in the graph.
     pub id: u32,
     /// Its name.
@@ -138,7 +138,7 @@ pub struct ProcessorInfo {
 /// A link, as seen from one of its ends.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct LinkInfo {
+pub(crate) struct LinkInfo {
     /// The process at this end.
     pub process: String,
     /// The process at the other end.
@@ -156,7 +156,7 @@ pub struct LinkInfo {
 /// Results of the checks that compare sent with received data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct Audit {
+pub(crate) struct Audit {
     /// Checks that compared what was sent over a channel in an epoch with what arrived.
     pub checked: u64,
     /// Frames and messages that arrived after missing ones, and checks that failed.

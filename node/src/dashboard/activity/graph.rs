@@ -13,7 +13,7 @@ use super::ProcessorInfo;
 /// The graph of an app.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct Dag {
+pub(crate) struct Dag {
     /// The processors, in the order of the graph.
     pub processors: Vec<ProcessorInfo>,
     /// The streams between them.
@@ -29,7 +29,7 @@ pub struct Dag {
 /// A stream from an output of a processor to an input of another.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct EdgeInfo {
+pub(crate) struct EdgeInfo {
     /// The position of the processor that writes it.
     pub from: u32,
     /// The number of the writer's output.

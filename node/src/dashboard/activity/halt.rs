@@ -27,7 +27,7 @@ const OUTPUT_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Why an app makes no progress, and for how long.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct Halt {
+pub(crate) struct Halt {
     /// Why.
     pub cause: HaltCause,
     /// For how many seconds.
@@ -38,7 +38,7 @@ pub struct Halt {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum HaltCause {
+pub(crate) enum HaltCause {
     /// Tasks start, without a failure before: the app is new, or was changed.
     Start,
     /// Tasks were rolled back, and have not run steadily since.

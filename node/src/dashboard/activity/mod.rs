@@ -1,12 +1,11 @@
 //! What an app does, what it did, and what it waits for, in the JSON types of REST.
 //!
 //! Nodes answer with these types, and so does the dashboard of a job in one process. Everything is
-//! computed from the reports of the app master. What only a cluster has is in `api::types`.
+//! computed from the reports of the app master. What only a cluster has is in `cluster::types`.
 #![cfg_attr(
     not(feature = "server"),
     allow(
         dead_code,
-        unreachable_pub,
         unused_imports,
         reason = "the dashboard of a job needs only a part of what REST needs"
     )
@@ -30,23 +29,20 @@ use std::time::SystemTime;
 
 use gear_core::time::{Duration, EventTime};
 
-pub use figures::{
-    AppLive, Audit, ClockHolder, EpochInfo, LinkInfo, OpenEpoch, ProcessorInfo, RegionInfo,
-};
-pub use graph::{Dag, EdgeInfo};
-pub use halt::{Halt, HaltCause};
-pub use own::{AppMetrics, OwnMetric};
-pub use quarantine::{
+pub(crate) use figures::{AppLive, Audit, ClockHolder, EpochInfo, OpenEpoch, ProcessorInfo};
+pub(crate) use graph::Dag;
+pub(crate) use halt::{Halt, HaltCause};
+pub(crate) use own::AppMetrics;
+pub(crate) use quarantine::{
     QuarantineDropped, QuarantineGroup, QuarantineReplayed, QuarantineSummary, QuarantinedObject,
 };
-pub use recorder::Recorder;
-pub(crate) use recorder::RollBack;
-pub use summary::{AppState, AppSummary};
-pub use tasks::{ConnectorInfo, TaskInfo};
-pub(crate) use tasks::{MetricKind, TASK_METRICS, connector_figures};
-pub use view::{AppActivity, AppHistory, AppView, ProcessorView, RegionView, Rescaled};
-pub(crate) use why::SILENCE;
-pub use why::{AppWhy, OpenWindow};
+pub(crate) use recorder::{Recorder, RollBack};
+pub(crate) use summary::{AppState, AppSummary};
+#[cfg(test)]
+pub(crate) use tasks::ConnectorInfo;
+pub(crate) use tasks::{MetricKind, TASK_METRICS, TaskInfo, connector_figures};
+pub(crate) use view::{AppActivity, AppHistory, AppView, ProcessorView, Rescaled};
+pub(crate) use why::{AppWhy, SILENCE};
 
 fn seconds(time: Duration) -> f64 {
     time.as_secs_f64()

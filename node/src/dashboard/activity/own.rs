@@ -12,7 +12,7 @@ use super::figures::current_tasks;
 /// The metrics that the functions of a job record.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct AppMetrics {
+pub(crate) struct AppMetrics {
     /// The series of each processor.
     pub series: Vec<OwnMetric>,
     /// Values that tasks have left out, for example because they have too many series. The log
@@ -23,7 +23,7 @@ pub struct AppMetrics {
 /// A series of a job's own metric, added up over the tasks of a processor.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct OwnMetric {
+pub(crate) struct OwnMetric {
     /// The name of the metric.
     pub name: String,
     /// The values of its labels.

@@ -31,7 +31,7 @@ const ERROR_CHARS_MAX: usize = 500;
 /// The quarantined records of an app.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct QuarantineSummary {
+pub(crate) struct QuarantineSummary {
     /// Quarantined records in committed epochs, without those that `cut` leaves out.
     pub records: u64,
     /// True if there are more objects than one answer lists.
@@ -167,7 +167,7 @@ async fn lines(
 /// Quarantined records that an operator rejected for the same kind of reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct QuarantineGroup {
+pub(crate) struct QuarantineGroup {
     /// Identifies the group in requests. Empty if there are more kinds of errors than are told
     /// apart: then the group contains all further ones of the operator.
     pub id: String,
@@ -187,7 +187,7 @@ pub(crate) fn group_of(id: &str) -> Option<gear_core::task::QuarantineGroup> {
 /// Which quarantined records were deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct QuarantineDropped {
+pub(crate) struct QuarantineDropped {
     /// Records that were deleted.
     pub records: u64,
     /// Objects that held them.
@@ -224,7 +224,7 @@ fn reasons(counts: ReplayCounts) -> BTreeMap<String, u64> {
 /// What happened to the quarantined records that were replayed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct QuarantineReplayed {
+pub(crate) struct QuarantineReplayed {
     /// Records that their operators have processed: they have left the quarantine.
     pub replayed: u64,
     /// Records that were rejected again, and stay in quarantine with the new error.
@@ -256,7 +256,7 @@ impl From<QuarantineResult> for QuarantineReplayed {
 /// The records that a task has quarantined in an epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct QuarantinedObject {
+pub(crate) struct QuarantinedObject {
     /// The object in the app's folder of the checkpoint store.
     pub object: String,
     /// The epoch.

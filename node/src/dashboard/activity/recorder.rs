@@ -60,7 +60,7 @@ struct Row {
 /// Remembers what the apps did whose app masters run on this node. It begins again when the node
 /// restarts.
 #[derive(Debug, Default)]
-pub struct Recorder {
+pub(crate) struct Recorder {
     apps: Mutex<BTreeMap<AppId, Recorded>>,
 }
 

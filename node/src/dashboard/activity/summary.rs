@@ -8,7 +8,7 @@ use super::{AppActivity, Halt, HaltCause};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-pub enum AppState {
+pub(crate) enum AppState {
     /// Not all of its processes run yet.
     #[default]
     Waiting,
@@ -31,7 +31,7 @@ pub enum AppState {
 impl AppState {
     /// True if the app has ended, in whatever way.
     #[must_use]
-    pub const fn has_ended(self) -> bool {
+    pub(crate) const fn has_ended(self) -> bool {
         matches!(self, Self::Finished | Self::Stopped | Self::Killed | Self::Failed)
     }
 }
@@ -54,7 +54,7 @@ impl std::fmt::Display for AppState {
 /// An app in short, for a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct AppSummary {
+pub(crate) struct AppSummary {
     /// Its number.
     pub app: u64,
     /// Its name.

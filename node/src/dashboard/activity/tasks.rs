@@ -22,7 +22,7 @@ const EPOCHS_LISTED: usize = 120;
 /// A metric of a connector.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct ConnectorInfo {
+pub(crate) struct ConnectorInfo {
     /// What it measures, with its unit.
     pub name: String,
     /// What it belongs to, for example a partition.
@@ -92,7 +92,7 @@ macro_rules! task_metrics {
         /// A task.
         #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
         #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-        pub struct TaskInfo {
+        pub(crate) struct TaskInfo {
             /// The task.
             pub task: String,
             /// The name of its processor.

@@ -22,7 +22,7 @@ const REGIONS_MAX: usize = 100;
 /// What an app does, as its app master reports it. The size does not depend on the number of tasks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct AppView {
+pub(crate) struct AppView {
     /// When the app master reported this, in seconds since 1970.
     pub at: f64,
     /// The term of the app master.
@@ -64,7 +64,7 @@ pub struct AppView {
 /// A group of tasks that are rolled back together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct RegionView {
+pub(crate) struct RegionView {
     /// `down` or `deploying`.
     pub state: String,
     /// How many tasks it has.
@@ -77,7 +77,7 @@ pub struct RegionView {
 /// null as long as they are not known.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct ProcessorView {
+pub(crate) struct ProcessorView {
     /// Its position in the graph.
     pub id: u32,
     /// Its name.
@@ -187,7 +187,7 @@ impl AppView {
 /// What a running app does, in a few whole numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct AppActivity {
+pub(crate) struct AppActivity {
     /// The app.
     pub app: u64,
     /// Records that all sources read per second; null if that is not known yet.
@@ -299,7 +299,7 @@ impl ProcessorView {
 /// is null if it is not known, and if the app master did not report then.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct AppHistory {
+pub(crate) struct AppHistory {
     /// The processor; null if these are the metrics of the whole app.
     pub processor: Option<String>,
     /// The times of the points, in seconds since 1970.
@@ -336,7 +336,7 @@ pub struct AppHistory {
 /// A processor got another number of tasks while its app ran.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct Rescaled {
+pub(crate) struct Rescaled {
     /// When, in seconds since 1970.
     pub at: f64,
     /// The name of the processor.

@@ -21,7 +21,7 @@ pub(crate) const SILENCE: Duration = Duration::from_secs(10);
 /// What an app waits for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct AppWhy {
+pub(crate) struct AppWhy {
     /// The answer for people: the window whose result is due first, and what it waits for.
     pub text: String,
     /// The open windows: of each processor the one that ends first.
@@ -31,7 +31,7 @@ pub struct AppWhy {
 /// An open window.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct OpenWindow {
+pub(crate) struct OpenWindow {
     /// The name of its processor.
     pub processor: String,
     /// The task of the processor in which it ends first.

@@ -16,12 +16,10 @@ pub(crate) use families::Families;
 pub(crate) use families::Label;
 
 /// The content type of the text format.
-#[cfg_attr(not(feature = "server"), allow(unreachable_pub, reason = "a node exports it"))]
-pub const CONTENT_TYPE: &str = prometheus::TEXT_FORMAT;
+pub(crate) const CONTENT_TYPE: &str = prometheus::TEXT_FORMAT;
 /// Maximum number of series in one answer. Further ones are left out and counted, so that a job
 /// with very many tasks cannot overload the collector.
-#[cfg_attr(not(feature = "server"), allow(unreachable_pub, reason = "a node exports it"))]
-pub const SERIES_MAX: usize = 100_000;
+pub(crate) const SERIES_MAX: usize = 100_000;
 
 /// The metrics of a job in one process, from the last report of its app master.
 pub(crate) fn of_job(report: Option<&AppFigures>) -> Result<Vec<u8>, prometheus::Error> {

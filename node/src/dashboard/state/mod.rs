@@ -1,10 +1,5 @@
 //! The committed state of an operator as JSON, for a node, the dashboard of a job, and the command
 //! line. It is read from the checkpoint store, by the types that the snapshots name.
-#![cfg_attr(
-    not(feature = "server"),
-    allow(unreachable_pub, reason = "only a node exports the types of REST")
-)]
-
 mod key;
 mod shape;
 
@@ -31,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The committed state of a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct KeyState {
+pub(crate) struct KeyState {
     /// The operator.
     pub operator: String,
     /// The epoch whose state it is.
@@ -43,6 +38,7 @@ pub struct KeyState {
 /// One thing that an operator keeps for a key.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
+#[cfg_attr(not(feature = "server"), expect(unreachable_pub, reason = "a node exports it"))]
 pub struct StateEntry {
     /// The key.
     #[cfg_attr(feature = "server", schema(value_type = Value))]

@@ -37,7 +37,7 @@ pub(crate) const MARK: &str = "gear-description: ";
 
 /// The description of a job, from its binary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Description {
+pub(crate) struct Description {
     /// The job's name.
     pub name: String,
     /// The protocol versions that its processes support.

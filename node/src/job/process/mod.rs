@@ -11,10 +11,12 @@ pub(crate) mod streams;
 mod watch;
 pub(crate) mod watchdog;
 
-pub use describe::Description;
+#[cfg(feature = "server")]
+pub(crate) use describe::Description;
 pub(crate) use describe::{DESCRIBE, describe};
 #[cfg(feature = "server")]
 pub(crate) use input::InputFile;
-pub use outline::{JobOption, Outline};
+#[cfg(feature = "server")]
+pub(crate) use outline::{JobOption, Outline};
 pub(crate) use outline::{print_outline, wants_outline};
 pub(crate) use run::run;

@@ -31,7 +31,7 @@ const ON_CLUSTER: [&str; 9] = [
 
 /// The outline of a job, from its binary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outline {
+pub(crate) struct Outline {
     /// The job's name.
     pub name: String,
     /// The version of Gear that it was built with.
@@ -43,7 +43,7 @@ pub struct Outline {
 /// An option or argument of a job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
-pub struct JobOption {
+pub(crate) struct JobOption {
     /// How it is written on the command line, such as `--out`; null for an argument without a name.
     pub option: Option<String>,
     /// What its value is, in one word.

@@ -14,8 +14,7 @@ pub(crate) const JOB_PORTS: &str = "GEAR_JOB_PORTS";
 
 /// A range of TCP ports, including both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(not(feature = "server"), expect(unreachable_pub, reason = "only nodes export it"))]
-pub struct PortRange {
+pub(crate) struct PortRange {
     first: u16,
     last: u16,
 }

@@ -22,8 +22,6 @@ pub struct Brokers {
     cluster: ModelCluster,
     /// The topics that the job reads and writes.
     pub(crate) topics: Topics,
-    /// A seeded bug: no producer fences another.
-    unfenced: bool,
     /// The producers of each process.
     producers: BTreeMap<usize, ModelProducers>,
     /// Transactions that were seen to be open, by id.
@@ -47,9 +45,9 @@ pub(crate) struct Called {
 impl Brokers {
     /// A cluster with these topics.
     #[must_use]
-    pub fn new(cluster: ModelCluster, topics: Topics, unfenced: bool) -> Self {
+    pub fn new(cluster: ModelCluster, topics: Topics) -> Self {
         let (producers, open, marks, overtaken) = Default::default();
-        Self { cluster, topics, unfenced, producers, open, marks, overtaken }
+        Self { cluster, topics, producers, open, marks, overtaken }
     }
 
     /// The cluster.
@@ -90,7 +88,7 @@ impl Brokers {
             .producers
             .entry(process)
             .or_insert_with(|| ModelProducers::new(cluster, seed, ProducerFaults::default()));
-        producers.faults = ProducerFaults { unfenced: self.unfenced, ..faults };
+        producers.faults = faults;
         let before = producers.met;
         let result = producers.perform(command, body);
         let met = [

@@ -85,7 +85,7 @@ pub(super) fn program_with(job: Job, guarantee: Guarantee) -> Program {
 ///
 /// # Errors
 /// Why a source cannot be read.
-pub fn app_plan(
+pub(crate) fn app_plan(
     job: &Job,
     spec: &AppSpec,
     jobs: &dyn Jobs,

@@ -45,22 +45,23 @@ mod trace;
 mod versions;
 mod world;
 
-pub use brokers::Brokers;
+pub(crate) use brokers::Brokers;
 pub use client::Client;
-pub(crate) use fault::Doom;
-pub use fault::{FaultKind, Faults, Planned};
-pub use jobs::{Jobs, app_plan, program, spec};
+pub(crate) use fault::{Doom, Planned};
+pub use fault::{FaultKind, Faults};
+pub use jobs::{Jobs, program, spec};
 pub(crate) use kit::{KIT_NAME, run_kit};
 pub(crate) use overload::{OVERLOAD_NAME, run_overload};
 pub(crate) use pauses::Reads;
-pub use real::Real;
+pub(crate) use real::Real;
 pub(crate) use services::{AppServices, Paced};
-pub(crate) use setup::{CHANGES_PATIENCE, LONG_OUTAGE, or_none};
-pub use setup::{Rates, Setup, Slow, Wanted};
+pub(crate) use setup::{CHANGES_PATIENCE, LONG_OUTAGE, Rates, or_none};
+pub use setup::{Setup, Slow, Wanted};
 pub(crate) use simulation::ACKNOWLEDGER_LOST;
-pub use subject::{
-    Answer, AppLook, Assembly, Channels, ChildStart, ClientStart, ExecutorLook, KnownApp,
-    KnownCluster, LaterWish, Look, NodeLook, NodeStart, Output, Subject, TaskLook, Work,
+pub use subject::{Answer, Output, Work};
+pub(crate) use subject::{
+    AppLook, Assembly, Channels, ChildStart, ClientStart, ExecutorLook, KnownApp, KnownCluster,
+    Look, NodeLook, NodeStart, Subject, TaskLook,
 };
 pub use swarm::Swarm;
 pub(crate) use tables::{TABLES_NAME, run_tables};
@@ -77,7 +78,7 @@ use world::{Queue, World};
 
 /// Runs a cluster and judges its output.
 #[must_use]
-pub fn simulate(
+pub(crate) fn simulate(
     setup: &Setup,
     assembly: &dyn Assembly,
     work: &dyn Work,

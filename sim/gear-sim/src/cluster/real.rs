@@ -29,7 +29,7 @@ use super::world::World;
 use crate::oracle::voids::Stamps;
 
 /// Creates the processes of production, with or without a seeded bug.
-pub struct Real<'a, F: Faults> {
+pub(crate) struct Real<'a, F: Faults> {
     jobs: &'a dyn Jobs,
     /// True if nodes take part in checks. Only the direct simulator answers at their probe ports.
     has_probe_ports: bool,
@@ -40,7 +40,7 @@ pub struct Real<'a, F: Faults> {
 impl<'a, F: Faults> Real<'a, F> {
     /// The processes run these jobs.
     #[must_use]
-    pub const fn new(jobs: &'a dyn Jobs) -> Self {
+    pub(crate) const fn new(jobs: &'a dyn Jobs) -> Self {
         Self { jobs, has_probe_ports: false, has_watchdogs: false, faults: PhantomData }
     }
 

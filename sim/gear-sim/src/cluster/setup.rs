@@ -184,7 +184,7 @@ impl Setup {
 
     /// The same for apps that an operator changes.
     #[must_use]
-    pub fn draw_with_changes(seed: u64, executors: u32, wanted: &Wanted) -> Self {
+    pub(crate) fn draw_with_changes(seed: u64, executors: u32, wanted: &Wanted) -> Self {
         let there = Faults::all().without_all(FaultKind::BROKERS).without_all(FaultKind::HDFS);
         let setup = Self::draw_of(there, seed, executors, wanted);
         Self { patience: CHANGES_PATIENCE, ..setup }
@@ -192,14 +192,14 @@ impl Setup {
 
     /// The same for apps that use Kafka, with its faults.
     #[must_use]
-    pub fn draw_with_brokers(seed: u64, executors: u32, wanted: &Wanted) -> Self {
+    pub(crate) fn draw_with_brokers(seed: u64, executors: u32, wanted: &Wanted) -> Self {
         let there = Faults::all().without_all(FaultKind::HDFS).without_all(FaultKind::VERSIONS);
         Self::draw_of(there, seed, executors, wanted)
     }
 
     /// The same for apps that use an HDFS, with its faults.
     #[must_use]
-    pub fn draw_with_hdfs(seed: u64, executors: u32, wanted: &Wanted) -> Self {
+    pub(crate) fn draw_with_hdfs(seed: u64, executors: u32, wanted: &Wanted) -> Self {
         let there = Faults::all().without_all(FaultKind::BROKERS);
         Self::draw_of(there.without_all(FaultKind::VERSIONS), seed, executors, wanted)
     }
@@ -207,7 +207,7 @@ impl Setup {
     /// The same for apps that get new versions and, while they run, other numbers of tasks. Each
     /// run has both. `services` are the faults of the services that the apps use.
     #[must_use]
-    pub fn draw_with_all_changes(
+    pub(crate) fn draw_with_all_changes(
         seed: u64,
         executors: u32,
         services: &[FaultKind],
@@ -324,7 +324,8 @@ impl Setup {
 
     /// How many masters are a majority.
     #[must_use]
-    pub const fn majority(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) const fn majority(&self) -> usize {
         self.masters / 2 + 1
     }
 

@@ -267,7 +267,7 @@ pub struct Channels {
 
 /// How a node is started.
 #[derive(Clone, Debug)]
-pub struct NodeStart<'a> {
+pub(crate) struct NodeStart<'a> {
     /// The node.
     pub node: NodeId,
     /// Its cluster.
@@ -290,17 +290,13 @@ pub struct NodeStart<'a> {
 
 /// How a child process is started.
 #[derive(Clone, Debug)]
-pub struct ChildStart<'a> {
+pub(crate) struct ChildStart<'a> {
     /// The order that its worker got.
     pub order: &'a LaunchOrder,
-    /// The worker's node.
-    pub node: NodeId,
     /// Its cluster.
     pub cluster: u64,
     /// The number of this start.
     pub incarnation: Incarnation,
-    /// The seed of its random numbers.
-    pub seed: u64,
     /// Where it listens.
     pub address: Address,
     /// The voters and their addresses.
@@ -340,7 +336,7 @@ pub struct LaterWish {
 }
 
 /// Creates the processes of a cluster.
-pub trait Assembly {
+pub(crate) trait Assembly {
     /// The process of a node.
     fn node(&self, start: &NodeStart<'_>) -> Box<dyn Subject>;
 

@@ -42,8 +42,6 @@ pub struct Swarm {
     wishes: Vec<LaterWish>,
     /// The topics, if the job reads from Kafka and writes to Kafka.
     topics: Option<Topics>,
-    /// A seeded bug: producers do not fence earlier ones.
-    unfenced: bool,
     /// The folders, if the job writes to an HDFS.
     folders: Option<Folders>,
     /// What new code replaces, if an operator gives the apps other versions.
@@ -100,7 +98,6 @@ impl Swarm {
             epoch_interval: (!never).then_some(Duration::from_millis(interval)),
             wishes: draw_wishes(apps, &mut Part::Wishes.random(seed)),
             topics: None,
-            unfenced: false,
             folders: None,
             changes: None,
             has_heirs: false,
@@ -109,7 +106,7 @@ impl Swarm {
 
     /// Draws a job that an operator changes while it runs.
     #[must_use]
-    pub fn draw_changes(seed: u64) -> Self {
+    pub(crate) fn draw_changes(seed: u64) -> Self {
         Self::draw(seed).changing(Replaces::All)
     }
 
@@ -185,14 +182,14 @@ impl Swarm {
 
     /// Draws a job from Kafka to Kafka, with the bugs `F` in its connectors.
     #[must_use]
-    pub fn draw_topics<F: Faults>(seed: u64) -> Self {
+    pub(crate) fn draw_topics<F: Faults>(seed: u64) -> Self {
         Self::draw_from_kafka::<F>(seed, Part::TopicsGrow.random(seed).permille(GROWING))
     }
 
     /// Draws a job whose topics get more partitions, with the bugs `F` in its connectors. When it
     /// loses an executor, some of its regions roll back, and the others run on.
     #[must_use]
-    pub fn draw_growing<F: Faults>(seed: u64) -> Self {
+    pub(crate) fn draw_growing<F: Faults>(seed: u64) -> Self {
         let mut swarm = Self::draw_from_kafka::<F>(seed, true);
         swarm.executors = REGIONS;
         swarm.config.key_groups = swarm.config.key_groups.max(REGIONS);
@@ -223,7 +220,7 @@ impl Swarm {
 
     /// Draws a job that writes to an HDFS, with the bugs `F` in its sinks.
     #[must_use]
-    pub fn draw_folders<F: Faults>(seed: u64) -> Self {
+    pub(crate) fn draw_folders<F: Faults>(seed: u64) -> Self {
         let mut swarm = Self::draw(seed);
         swarm.config.guarantee = Guarantee::ExactlyOnce;
         let sources = std::mem::take(&mut swarm.config.sources);
@@ -238,7 +235,7 @@ impl Swarm {
     /// The job has no state, so its output follows from the rows that it has read. `F` are the bugs
     /// in its sinks.
     #[must_use]
-    pub fn draw_heirs<F: Faults>(seed: u64) -> Self {
+    pub(crate) fn draw_heirs<F: Faults>(seed: u64) -> Self {
         let mut swarm = Self::draw_folders::<F>(seed).undisturbed(Some(1));
         swarm.has_heirs = true;
         if let Some(folders) = &mut swarm.folders {
@@ -258,7 +255,7 @@ impl Swarm {
     /// Draws a job from Kafka to Kafka that a user kills. An operator starts the same job from the
     /// last epoch, and the new app resumes in the same topics. `F` are the bugs in the connectors.
     #[must_use]
-    pub fn draw_killed<F: Faults>(seed: u64) -> Self {
+    pub(crate) fn draw_killed<F: Faults>(seed: u64) -> Self {
         let mut swarm = Self::draw_from_kafka::<F>(seed, false).undisturbed(Some(1));
         swarm.has_heirs = true;
         let after = Part::KillsBeforeHeir.random(seed).between(5_000, 9_000);
@@ -267,16 +264,9 @@ impl Swarm {
         swarm.at_intervals_from(HEIRS_INTERVAL)
     }
 
-    /// The same workload with producers that do not fence earlier ones.
-    #[must_use]
-    pub const fn unfenced(mut self) -> Self {
-        self.unfenced = true;
-        self
-    }
-
     /// The same workload without a user who ends apps. `apps` replaces their number.
     #[must_use]
-    pub fn undisturbed(mut self, apps: Option<u32>) -> Self {
+    pub(crate) fn undisturbed(mut self, apps: Option<u32>) -> Self {
         self.apps = apps.unwrap_or(self.apps);
         self.wishes.clear();
         self
@@ -284,7 +274,7 @@ impl Swarm {
 
     /// The same workload with at least this time between two epochs.
     #[must_use]
-    pub fn at_intervals_from(mut self, least: Duration) -> Self {
+    pub(crate) fn at_intervals_from(mut self, least: Duration) -> Self {
         self.epoch_interval = self.epoch_interval.map(|interval| interval.max(least));
         self
     }
@@ -300,7 +290,7 @@ impl Swarm {
 
     /// How many rows the longest partition has.
     #[must_use]
-    pub fn longest_partition(&self) -> usize {
+    pub(crate) fn longest_partition(&self) -> usize {
         let partitions = self.config.sources.iter().flat_map(|rows| rows.partitions.iter());
         partitions.map(|partition| partition.entries.len()).max().unwrap_or(0)
     }
@@ -517,7 +507,7 @@ impl Work for Swarm {
     fn brokers(&self) -> Option<Brokers> {
         let topics = self.topics?;
         let cluster = topics.cluster(&self.config.sources, &self.built(0));
-        Some(Brokers::new(cluster, topics, self.unfenced))
+        Some(Brokers::new(cluster, topics))
     }
 
     fn grow(&self, cluster: &ModelCluster, random: &mut Random) -> bool {

@@ -194,7 +194,7 @@ impl Config {
 
     /// In some runs, the event time of a row is the time at which its source has read it.
     #[must_use]
-    pub fn with_arrivals(mut self) -> Self {
+    pub(crate) fn with_arrivals(mut self) -> Self {
         let is_exact = self.guarantee == Guarantee::ExactlyOnce;
         if is_exact && Part::ProcessingTime.random(self.seed).permille(ARRIVING) {
             self.watermarks = Watermarks::wall_clock();
@@ -206,7 +206,7 @@ impl Config {
 
     /// Draws a job from Kafka to Kafka, with the bugs `F` in its connectors.
     #[must_use]
-    pub fn draw_topics<F: Faults>(seed: u64) -> Self {
+    pub(crate) fn draw_topics<F: Faults>(seed: u64) -> Self {
         let mut config = Self::draw(seed);
         config.sources = config.sources.into_iter().map(shortened).collect();
         config.topics = Some(Topics::draw::<F>(seed));
@@ -227,7 +227,7 @@ impl Config {
     /// Draws a job that follows logs, with the bugs `F` in its source. It copies them, because it
     /// never ends.
     #[must_use]
-    pub fn draw_logs<F: Faults>(seed: u64) -> Self {
+    pub(crate) fn draw_logs<F: Faults>(seed: u64) -> Self {
         let mut config = Self::draw(seed);
         let mut random = Part::Logs.random(seed);
         config.sources = config.sources.into_iter().map(shortened).collect();

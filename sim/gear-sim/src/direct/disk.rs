@@ -76,7 +76,7 @@ impl Disk {
     }
 
     /// Power fails. A random part of what was not synced survives. Returns what was lost.
-    pub fn lose_power(&mut self, random: &mut Random) -> Lost {
+    pub(crate) fn lose_power(&mut self, random: &mut Random) -> Lost {
         let mut lost = Lost::default();
         let kept = random.place(self.unsettled.len() + 1);
         for (_, change) in self.unsettled.drain(..).skip(kept).rev() {

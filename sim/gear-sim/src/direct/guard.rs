@@ -17,7 +17,7 @@ thread_local! {
 ///
 /// # Errors
 /// The message of the panic.
-pub fn catch<R>(call: impl FnOnce() -> R) -> Result<R, String> {
+pub(crate) fn catch<R>(call: impl FnOnce() -> R) -> Result<R, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let loud = panic::take_hook();
@@ -49,7 +49,7 @@ fn message(payload: &(dyn Any + Send)) -> String {
 
 /// The guard of simulated tasks.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Catch;
+pub(crate) struct Catch;
 
 impl Guard for Catch {
     fn run(&mut self, call: &mut dyn FnMut()) -> Result<(), String> {

@@ -129,7 +129,7 @@ impl<'c, F: Faults> World<'c, F> {
             (config.faults.crashes > 0).then(|| random.below(config.faults.crash_effects) + 1);
         let brokers = config.topics.as_ref().map(|topics| {
             let cluster = topics.cluster(&config.sources, &built(config, backfill, 0));
-            Brokers::new(cluster, *topics, false)
+            Brokers::new(cluster, *topics)
         });
         let mut files = ModelDisk::new(config.seed);
         if let Some(brokers) = &brokers {

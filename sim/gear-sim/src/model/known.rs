@@ -43,7 +43,7 @@ pub struct ByHand {
 }
 
 /// A job of the workload, and its input.
-pub struct Workload<'a> {
+pub(crate) struct Workload<'a> {
     /// The job.
     pub built: &'a Built,
     /// What its sources read.

@@ -17,7 +17,8 @@ use gear_core::time::EventTime;
 
 use crate::direct::catch;
 use crate::workload::late::Reported;
-pub use known::{ByHand, Known, Workload};
+pub use known::Known;
+pub(crate) use known::{ByHand, Workload};
 pub use windows::starts;
 
 /// The encoded key of a record.
@@ -50,16 +51,11 @@ pub struct WindowInput {
     pub spans: Spans,
 }
 
-/// Runs a job over all that its sources hold.
+/// Runs a job over all that its sources hold. No operator gets the records that it has reported as
+/// `late`. These are removed from there.
 ///
 /// # Errors
 /// The operators written by hand of which nothing is known.
-pub fn interpret(model: &Model, known: &dyn Known) -> Result<Expected, String> {
-    interpret_without(model, known, &mut Reported::default())
-}
-
-/// The same, but no operator gets the records that it has reported as `late`. These are removed
-/// from there.
 pub(crate) fn interpret_without(
     model: &Model,
     known: &dyn Known,

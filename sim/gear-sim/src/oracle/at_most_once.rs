@@ -2,7 +2,7 @@
 //! where a task has started again.
 //!
 //! Such a job writes at once, so a crash can cut a line. A line counts only if it ends with
-//! [`WHOLE`].
+//! `WHOLE`.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use gear_core::id::Epoch;
 use super::attempts::Name;
 
 /// The last character of each line of a job that is judged.
-pub const WHOLE: char = ';';
+pub(crate) const WHOLE: char = ';';
 
 /// The most violations that are reported for one place.
 const TOLD_MAX: usize = 5;

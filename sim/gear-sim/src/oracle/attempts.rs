@@ -57,6 +57,7 @@ impl Attempts {
 
     /// True if a task has begun more than once.
     #[must_use]
+    #[cfg(test)]
     pub fn has_restarted(&self) -> bool {
         self.tasks.values().any(|seen| seen.begun.len() > 1)
     }

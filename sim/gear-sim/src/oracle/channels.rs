@@ -10,7 +10,7 @@ use gear_core::time::EventTime;
 
 /// What the oracle has seen of the channels of all processes.
 #[derive(Clone, Debug, Default)]
-pub struct Channels {
+pub(crate) struct Channels {
     seen: BTreeMap<(u64, ChannelId), Seen>,
 }
 
@@ -30,7 +30,7 @@ impl Channels {
     ///
     /// # Errors
     /// The rule that is broken.
-    pub fn observe(&mut self, process: u64, message: &Message) -> Result<(), String> {
+    pub(crate) fn observe(&mut self, process: u64, message: &Message) -> Result<(), String> {
         let new = Seen { watermark: EventTime::MIN, in_flight: 0, ended: false, largest: 0 };
         match message {
             Message::Item { channel, item, .. } => {

@@ -74,6 +74,7 @@ pub struct Commits {
     attempts: Attempts,
     /// The objects in which the tasks have saved their state.
     chains: Chains,
+
     /// What a job that runs at most once may have skipped.
     claims: Claims,
     /// Which apps have read which part of the input.
@@ -94,13 +95,13 @@ struct Live {
 impl Commits {
     /// Like [`Self::default`], for an app that may skip epochs while it runs.
     #[must_use]
-    pub fn with_gaps() -> Self {
+    pub(crate) fn with_gaps() -> Self {
         Self { gaps: true, ..Self::default() }
     }
 
     /// The same for an app whose log begins with this epoch, because it starts from a savepoint.
     #[must_use]
-    pub fn beginning_with(epoch: Epoch) -> Self {
+    pub(crate) fn beginning_with(epoch: Epoch) -> Self {
         Self { last: Epoch(epoch.0.saturating_sub(1)), ..Self::with_gaps() }
     }
 
@@ -321,8 +322,8 @@ impl Commits {
     }
 
     /// True if a task has begun more than once.
-    #[must_use]
-    pub fn has_restarted(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn has_restarted(&self) -> bool {
         self.attempts.has_restarted()
     }
 
@@ -372,7 +373,7 @@ impl Commits {
 
     /// True if the log says that all output of the last epoch is visible.
     #[must_use]
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.last > Epoch(0) && self.closed == self.last
     }
 
@@ -384,7 +385,7 @@ impl Commits {
 
     /// The number of skipped epochs, of which a later one was committed instead.
     #[must_use]
-    pub const fn given_up(&self) -> u64 {
+    pub(crate) const fn given_up(&self) -> u64 {
         self.given_up
     }
 
@@ -408,7 +409,7 @@ impl Commits {
     ///
     /// # Errors
     /// If they cannot be read.
-    pub fn quarantine_entries(&self, store: &Store) -> Result<Vec<Quarantined>, String> {
+    pub(crate) fn quarantine_entries(&self, store: &Store) -> Result<Vec<Quarantined>, String> {
         let mut found = self.deleted.records().to_vec();
         for name in self.quarantine.keys().filter(|name| self.aside.holds(name)) {
             found.extend(records_in(name, store)?);

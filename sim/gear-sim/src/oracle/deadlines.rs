@@ -4,7 +4,7 @@ use gear_core::time::{Duration, Time};
 
 /// The longest time for which a process may sleep. It is several times as long as the longest
 /// timeout of the engine.
-pub const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Judges a process with this number of open or dialled connections. `next` is its next deadline,
 /// and `now` the time of its own clock.

@@ -19,7 +19,7 @@ impl Fences {
     ///
     /// # Errors
     /// The rule that is broken.
-    pub fn obeys(&mut self, process: usize, term: AppTerm) -> Result<(), String> {
+    pub(crate) fn obeys(&mut self, process: usize, term: AppTerm) -> Result<(), String> {
         let before = self.obeyed.entry(process).or_default();
         if term < *before {
             return Err(format!("fences: process {process} obeys {term} after {before}"));
@@ -58,7 +58,7 @@ impl Fences {
     ///
     /// # Errors
     /// The rule that is broken.
-    pub fn believes(
+    pub(crate) fn believes(
         &mut self,
         app: AppId,
         term: AppTerm,

@@ -71,7 +71,7 @@ impl Said {
 
 /// True if the text names all choices of the user.
 #[must_use]
-pub fn names_choices(text: &str) -> bool {
+pub(crate) fn names_choices(text: &str) -> bool {
     CHOICES.iter().all(|choice| text.contains(choice))
 }
 
@@ -101,7 +101,7 @@ impl Outcome {
 
     /// True if the record at this index may be missing.
     #[must_use]
-    pub fn may_miss(&self, index: usize) -> bool {
+    pub(crate) fn may_miss(&self, index: usize) -> bool {
         let is_in = |(from, to): &(u64, u64)| (self.place(*from)..self.place(*to)).contains(&index);
         index < self.unread || self.told.iter().any(is_in)
     }

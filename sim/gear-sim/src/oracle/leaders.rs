@@ -54,7 +54,8 @@ impl Leaders {
 
     /// The number of terms in which a leader acted.
     #[must_use]
-    pub fn terms(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn terms(&self) -> usize {
         self.acted.len()
     }
 }

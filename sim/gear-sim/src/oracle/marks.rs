@@ -40,7 +40,7 @@ impl Readers {
     }
 
     /// The apps that have read on where another one had ended.
-    pub fn successors(&self) -> impl Iterator<Item = AppId> {
+    pub(crate) fn successors(&self) -> impl Iterator<Item = AppId> {
         let pairs = self.0.values().flat_map(|reads| reads.windows(2));
         pairs.filter_map(|pair| match pair {
             [(_, before), (app, end)] if before != end => Some(*app),

@@ -25,7 +25,7 @@ impl<T: PartialEq + Debug> Ordered<T> {
 
     /// The value, if no other one was asked for since its acknowledgement.
     #[must_use]
-    pub fn settled(&self) -> Option<&T> {
+    pub(crate) fn settled(&self) -> Option<&T> {
         match &self.possible[..] {
             [value] => Some(value),
             _ => None,
@@ -43,7 +43,7 @@ impl<T: PartialEq + Debug> Ordered<T> {
     }
 
     /// An operator gives up a request. It may still take effect at any time.
-    pub fn given_up(&mut self, value: T) {
+    pub(crate) fn given_up(&mut self, value: T) {
         if let Some(index) = self.possible.iter().rposition(|possible| *possible == value) {
             self.possible.remove(index);
         }
@@ -81,23 +81,23 @@ impl Orders {
     }
 
     /// An operator asks to drain a worker, or to let it have work again.
-    pub fn drain_asked(&mut self, node: NodeId, drains: bool) {
+    pub(crate) fn drain_asked(&mut self, node: NodeId, drains: bool) {
         self.drains.entry(node).or_insert_with(|| Ordered::new(false)).asked(drains);
     }
 
     /// An operator gives up such a request.
-    pub fn drain_given_up(&mut self, node: NodeId, drains: bool) {
+    pub(crate) fn drain_given_up(&mut self, node: NodeId, drains: bool) {
         self.drains.entry(node).or_insert_with(|| Ordered::new(false)).given_up(drains);
     }
 
     /// An operator got the acknowledgement of such a request.
-    pub fn drain_acknowledged(&mut self, node: NodeId, drains: bool) {
+    pub(crate) fn drain_acknowledged(&mut self, node: NodeId, drains: bool) {
         self.drains.entry(node).or_insert_with(|| Ordered::new(false)).acknowledged(drains);
     }
 
     /// True if the worker may be drained at the moment.
     #[must_use]
-    pub fn may_drain(&self, node: NodeId) -> bool {
+    pub(crate) fn may_drain(&self, node: NodeId) -> bool {
         self.drains.get(&node).is_some_and(|it| it.possible().any(|drains| *drains))
     }
 

@@ -23,23 +23,23 @@ pub struct Outcomes {
 
 impl Outcomes {
     /// A client learned that the app had ended before its wish.
-    pub fn too_late(&mut self, app: AppId) {
+    pub(crate) fn too_late(&mut self, app: AppId) {
         self.ended.insert(app);
     }
 
     /// An app reports that it fails, and names the choices of the user.
-    pub fn may_fail(&mut self, app: AppId) {
+    pub(crate) fn may_fail(&mut self, app: AppId) {
         self.may_fail.insert(app);
     }
 
     /// The masters may give up this new version of an app.
-    pub fn may_be_given_up(&mut self, app: AppId) {
+    pub(crate) fn may_be_given_up(&mut self, app: AppId) {
         self.on_trial.insert(app);
     }
 
     /// True if the masters have given up a new version of an app.
     #[must_use]
-    pub fn has_given_up(&self) -> bool {
+    pub(crate) fn has_given_up(&self) -> bool {
         let mut ends = self.on_trial.iter().filter_map(|app| self.outcomes.get(app));
         ends.any(|outcome| matches!(outcome, AppOutcome::Failed { .. }))
     }

@@ -104,7 +104,7 @@ pub fn judge(
 
 /// As [`judge`], for a job that runs at least once: a record may be quarantined again.
 #[must_use]
-pub fn judge_repeated(
+pub(crate) fn judge_repeated(
     expected: &[(String, Vec<u8>)],
     found: Vec<(String, Vec<u8>)>,
     part: bool,
@@ -119,7 +119,7 @@ pub fn judge_repeated(
 ///
 /// # Errors
 /// The rule that is broken.
-pub fn judge_replay(counts: &ReplayCounts, asks: bool) -> Result<(), String> {
+pub(crate) fn judge_replay(counts: &ReplayCounts, asks: bool) -> Result<(), String> {
     if counts.replayed > 0 && !asks {
         return Err(format!("a replay accepted records that still fail: {counts:?}"));
     }

@@ -7,13 +7,13 @@ use gear_core::id::AppId;
 
 /// The apps that the answer to a client must show.
 #[derive(Clone, Debug, Default)]
-pub struct Asked {
+pub(crate) struct Asked {
     acknowledged: BTreeSet<AppId>,
 }
 
 impl Asked {
     /// A client asks for the apps. These have been acknowledged so far.
-    pub fn now(acknowledged: impl Iterator<Item = AppId>) -> Self {
+    pub(crate) fn now(acknowledged: impl Iterator<Item = AppId>) -> Self {
         Self { acknowledged: acknowledged.collect() }
     }
 
@@ -21,7 +21,7 @@ impl Asked {
     ///
     /// # Errors
     /// The rule that is broken.
-    pub fn answered(&self, stale: bool, apps: &BTreeSet<AppId>) -> Result<(), String> {
+    pub(crate) fn answered(&self, stale: bool, apps: &BTreeSet<AppId>) -> Result<(), String> {
         let missing = self.acknowledged.difference(apps).next();
         match missing {
             Some(app) if !stale => Err(format!("reads: a fresh answer does not show {app}")),

@@ -9,7 +9,7 @@ use crate::workload::stamps::read_at;
 use crate::workload::topics::{self, Met, Overtaken};
 
 /// A job at the end of a run, and what it has committed.
-pub struct Committed<'a> {
+pub(crate) struct Committed<'a> {
     /// The job.
     pub built: &'a Built,
     /// Its whole input.
@@ -29,7 +29,7 @@ pub struct Committed<'a> {
 impl Committed<'_> {
     /// Everything that is wrong.
     #[must_use]
-    pub fn judge(&self) -> Vec<String> {
+    pub(crate) fn judge(&self) -> Vec<String> {
         let Some(overtaken) = self.overtaken else { return self.compare(self.sources) };
         let (read, mut violations) = self.read(overtaken);
         let mut wrong = self.compare(&read);
@@ -50,7 +50,7 @@ impl Committed<'_> {
     /// of its own. Its output follows from `rest`, which had not been read at the savepoint. Its
     /// quarantine also has the records that were there before.
     #[must_use]
-    pub fn judge_heir(&self, rest: &[Rows]) -> Vec<String> {
+    pub(crate) fn judge_heir(&self, rest: &[Rows]) -> Vec<String> {
         let mut wrong = self.judge_output(&self.expected(rest));
         wrong.extend(self.judge_quarantine(&self.expected(self.sources)));
         wrong
@@ -59,7 +59,7 @@ impl Committed<'_> {
     /// Output that is missing although the job has read the rows that it follows from. It has read
     /// only these, and has ended in order.
     #[must_use]
-    pub fn lacks(&self, read: &[Rows]) -> Vec<String> {
+    pub(crate) fn lacks(&self, read: &[Rows]) -> Vec<String> {
         output::missing(&self.built.sinks, &self.expected(read), self.found)
     }
 

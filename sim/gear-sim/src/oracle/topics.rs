@@ -11,7 +11,7 @@ const TOLD_MAX: usize = 5;
 
 /// The last mark that each group of sinks has committed to each topic.
 #[derive(Clone, Debug, Default)]
-pub struct Marks(BTreeMap<(String, String), Mark>);
+pub(crate) struct Marks(BTreeMap<(String, String), Mark>);
 
 impl Marks {
     /// Judges the mark of a group after a commit. `committed` is the last committed epoch. Returns
@@ -19,7 +19,7 @@ impl Marks {
     ///
     /// # Errors
     /// The rule that is broken.
-    pub fn observe(
+    pub(crate) fn observe(
         &mut self,
         group: &str,
         topic: &str,

@@ -65,13 +65,13 @@ impl Updates {
     }
 
     /// An operator asks to restart an app.
-    pub fn restart_asked(&mut self, id: RequestId, old: AppId) {
+    pub(crate) fn restart_asked(&mut self, id: RequestId, old: AppId) {
         self.changes.insert(id, Change { old, spec: None });
     }
 
     /// An operator asks to replace an app by another version. `starts` is false if that cannot
     /// start.
-    pub fn update_asked(&mut self, id: RequestId, old: AppId, spec: &AppSpec, starts: bool) {
+    pub(crate) fn update_asked(&mut self, id: RequestId, old: AppId, spec: &AppSpec, starts: bool) {
         if !starts {
             self.broken.insert(spec.binary.clone());
         }
@@ -82,7 +82,12 @@ impl Updates {
     ///
     /// # Errors
     /// The rule that is broken.
-    pub fn restarted(&mut self, id: RequestId, old: AppId, app: AppId) -> Result<(), String> {
+    pub(crate) fn restarted(
+        &mut self,
+        id: RequestId,
+        old: AppId,
+        app: AppId,
+    ) -> Result<(), String> {
         if app <= old {
             return Err(format!("updates: {app} is to continue {old}, which has a later id"));
         }
@@ -126,7 +131,7 @@ impl Updates {
     /// The last version of an app, if an operator has asked for any. It may have failed before one
     /// of its processes was there, but not while the version before ran on.
     #[must_use]
-    pub fn last_version(&self, app: AppId) -> AppId {
+    pub(crate) fn last_version(&self, app: AppId) -> AppId {
         let is_update = |change: &Change| change.spec.is_some();
         let Some(spec) = self.known.get(&app).filter(|_| self.changes.values().any(is_update))
         else {
@@ -152,7 +157,7 @@ impl Updates {
     }
 
     /// A client got the acknowledgement of its wish.
-    pub fn wished(&mut self, app: AppId, wish: DesiredState) {
+    pub(crate) fn wished(&mut self, app: AppId, wish: DesiredState) {
         let before = self.wishes.entry(app).or_default();
         *before = wish.max(*before);
     }
@@ -161,7 +166,7 @@ impl Updates {
     ///
     /// # Errors
     /// The rule that is broken.
-    pub fn launched(&mut self, app: AppId, spec: &AppSpec) -> Result<(), String> {
+    pub(crate) fn launched(&mut self, app: AppId, spec: &AppSpec) -> Result<(), String> {
         let submitted = self.submitted.values().find(|(its, _)| *its == app);
         let before = self.known.entry(app).or_insert_with(|| spec.clone());
         match submitted

@@ -7,7 +7,7 @@ use gear_core::crdt::Stamp;
 use gear_core::id::MasterTerm;
 
 /// The stamp of each register in the masters' state, by the register's name.
-pub type Stamps = BTreeMap<String, Stamp>;
+pub(crate) type Stamps = BTreeMap<String, Stamp>;
 
 /// The stamps with which each leader began to act.
 #[derive(Clone, Debug, Default)]

@@ -47,7 +47,7 @@ pub(crate) fn run(seed: u64, wanted: &Wanted, options: &Options) -> Report {
 
 /// Runs a cluster and judges its output.
 #[must_use]
-pub fn simulate(
+pub(crate) fn simulate(
     setup: &Setup,
     assembly: &dyn Assembly,
     work: &dyn Work,

@@ -13,7 +13,7 @@ const DELAYS: [i64; 5] = [0, 1_000, 50_000, 1_000_000, 60_000_000];
 
 /// The operator.
 #[derive(Clone, Debug, Default)]
-pub struct Alarms {
+pub(crate) struct Alarms {
     /// The timers that have not fired, and the ids of their records.
     waiting: MapState<i64, u64>,
 }

@@ -129,7 +129,7 @@ struct Program {
 
 /// The programs whose logs a job follows.
 #[derive(Clone, Debug)]
-pub struct Programs {
+pub(crate) struct Programs {
     /// The present time.
     pub now: Time,
     random: Random,
@@ -150,7 +150,7 @@ pub struct Programs {
 impl Programs {
     /// The programs that write the entries of these sources, each partition to a log of its own.
     #[must_use]
-    pub fn new(seed: u64, sources: &[Rows]) -> Self {
+    pub(crate) fn new(seed: u64, sources: &[Rows]) -> Self {
         let mut random = Part::LogWriters.random(seed);
         let mut later = Part::LaterLogWriters.random(seed);
         let mut program = |folder: &str, data: &PartitionData| {
@@ -190,23 +190,23 @@ impl Programs {
     }
 
     /// The job is stopped, or started again.
-    pub fn set_down(&mut self, is_down: bool) {
+    pub(crate) fn set_down(&mut self, is_down: bool) {
         (self.is_down, self.first_look) = (is_down, None);
     }
 
     /// The job looks for old files.
-    pub fn look(&mut self) {
+    pub(crate) fn look(&mut self) {
         self.first_look.get_or_insert(self.now);
     }
 
     /// How long it takes until one of them does something.
-    pub fn pause(&mut self) -> Duration {
+    pub(crate) fn pause(&mut self) -> Duration {
         Duration::from_nanos(1 + self.random.below(self.pause))
     }
 
     /// One of the programs writes, or its log is rotated. `read` is what has arrived in the output.
     /// Returns what happened; `None` if all have written everything.
-    pub fn step(
+    pub(crate) fn step(
         &mut self,
         disk: &mut ModelDisk,
         read: impl FnOnce() -> Counts,
@@ -243,7 +243,7 @@ impl Programs {
     }
 
     /// Sometimes one of the programs does something, between two requests of a source.
-    pub fn interfere(&mut self, disk: &mut ModelDisk) {
+    pub(crate) fn interfere(&mut self, disk: &mut ModelDisk) {
         if self.interferes > 0 && self.random.permille(self.interferes) {
             self.step(disk, Counts::new);
         }
@@ -251,7 +251,7 @@ impl Programs {
 
     /// What a reader of each line would have read, for the model.
     #[must_use]
-    pub fn written(&self, sources: &[Rows]) -> Vec<Rows> {
+    pub(crate) fn written(&self, sources: &[Rows]) -> Vec<Rows> {
         let lines = |program: &Program| PartitionData {
             name: program.log.clone(),
             entries: program.files.iter().flat_map(Written::lines).map(Entry::Malformed).collect(),
@@ -266,7 +266,7 @@ impl Programs {
     /// True if everything has been written, and has arrived in the output. `arrived` looks there,
     /// which takes long.
     #[must_use]
-    pub fn are_through(&self, arrived: impl FnOnce() -> Counts) -> bool {
+    pub(crate) fn are_through(&self, arrived: impl FnOnce() -> Counts) -> bool {
         let programs = || self.programs.iter().flatten();
         let files = || programs().flat_map(|program| program.files.iter());
         programs().all(Program::is_through)

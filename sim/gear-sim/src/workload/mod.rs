@@ -54,6 +54,6 @@ pub const fn event_time(row: &Row) -> EventTime {
 
 /// True for the rows on which an operator with this salt fails.
 #[must_use]
-pub const fn is_poison(row: &Row, salt: u64) -> bool {
+pub(crate) const fn is_poison(row: &Row, salt: u64) -> bool {
     mix(row.0 ^ salt).is_multiple_of(13)
 }

@@ -11,7 +11,7 @@ use super::Row;
 use crate::random::mix;
 
 /// The ranks of rows are below this number.
-pub const RANKS: u64 = 7;
+pub(crate) const RANKS: u64 = 7;
 
 /// An operator whose output depends on the event times of its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub enum ByTime {
     /// An operator written by hand: how much later each row is than the one before.
     Steps,
     /// The rows that are among this many highest of their key when they come, by their ids modulo
-    /// [`RANKS`].
+    /// `RANKS`.
     Top(usize),
     /// The number of rows of a key, and the sum of the hashes of their ids, until no row has come
     /// for a time.
@@ -58,11 +58,11 @@ pub enum Forgetting {
     },
     /// Each row with its number.
     Scan,
-    /// The rows that are among this many highest when they come, by their ids modulo [`RANKS`].
+    /// The rows that are among this many highest when they come, by their ids modulo `RANKS`.
     Top(usize),
     /// The first row.
     Distinct,
-    /// The number of different ids modulo [`RANKS`].
+    /// The number of different ids modulo `RANKS`.
     DistinctCount {
         /// There is a result after each new one, and not only the last result.
         updates: bool,
@@ -108,7 +108,7 @@ pub fn numbered(row: &Row, input: u64, count: u64) -> [Row; 2] {
 
 /// The operator that compares the times of the rows of a key.
 #[derive(Clone, Debug, Default)]
-pub struct Steps {
+pub(crate) struct Steps {
     last: ValueState<i64>,
 }
 

@@ -214,7 +214,7 @@ const OVERLAPPING: u64 = 250;
 const LATE_VALUES: u64 = 500;
 
 /// The time zone of [`Op::Days`].
-pub const ZONE: &str = "Europe/Berlin";
+pub(crate) const ZONE: &str = "Europe/Berlin";
 /// The beginning of a day there, in microseconds since 1970. This day has 25 hours.
 const MIDNIGHT: i64 = 1_792_879_200_000_000;
 /// The first rows of a plan with such days are at most this much earlier.
@@ -321,7 +321,7 @@ impl Plan {
 
     /// Replaces some keyed operators by others whose output depends on the order of the rows. Its
     /// random numbers are its own, so it does not change what else a seed plans.
-    pub fn draw_order(&mut self, mut random: Random) {
+    pub(crate) fn draw_order(&mut self, mut random: Random) {
         let mut pool = vec![Known { timed: true, ended: false }; self.sources];
         for step in &mut self.steps {
             let is_exact = self.punctual && pool[step.stream].timed;
@@ -334,7 +334,7 @@ impl Plan {
 
     /// Lets some windows keep more than a count. Its random numbers are its own, so it does not
     /// change what else a seed plans.
-    pub fn draw_values(&mut self, mut random: Random) {
+    pub(crate) fn draw_values(&mut self, mut random: Random) {
         for step in &mut self.steps {
             if matches!(step.op, Op::Tumbling | Op::Sliding) && random.permille(VALUES) {
                 step.op = random.pick(&[Op::Gathered, Op::Combined]);
@@ -344,7 +344,7 @@ impl Plan {
 
     /// Lets some windows overlap more, and lets some with a late output keep more than a count. Its
     /// random numbers are its own, so it does not change what else a seed plans.
-    pub fn draw_overlaps(&mut self, mut random: Random) {
+    pub(crate) fn draw_overlaps(&mut self, mut random: Random) {
         for step in &mut self.steps {
             match step.op {
                 Op::Tumbling | Op::Sliding | Op::Gathered | Op::Combined
@@ -361,7 +361,7 @@ impl Plan {
     /// Replaces some keyed operators by others that have a time to live, or a second input that no
     /// later step needs. Its random numbers are its own, so it does not change what else a seed
     /// plans.
-    pub fn draw_forgetting(&mut self, mut random: Random) {
+    pub(crate) fn draw_forgetting(&mut self, mut random: Random) {
         let mut pool = vec![Known { timed: true, ended: false }; self.sources];
         for number in 0..self.steps.len() {
             let Step { stream, op, .. } = self.steps[number];
@@ -387,7 +387,7 @@ impl Plan {
 
     /// Lets some plans begin with requests to a service. This has random numbers of its own, so it
     /// does not change what else a seed plans.
-    pub fn draw_questions(&mut self, mut random: Random) {
+    pub(crate) fn draw_questions(&mut self, mut random: Random) {
         if random.permille(ASKING) {
             let (salt, own_parallelism) = (random.next(), random.permille(200));
             self.steps.insert(0, Step { stream: 0, op: Op::Ask, salt, own_parallelism });
@@ -428,7 +428,7 @@ impl Plan {
     /// True if no operator has state. Then a record that comes again changes nothing but the rows
     /// that follow from it.
     #[must_use]
-    pub fn is_stateless(&self) -> bool {
+    pub(crate) fn is_stateless(&self) -> bool {
         self.steps.iter().all(|step| {
             matches!(
                 step.op,

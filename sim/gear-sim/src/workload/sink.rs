@@ -56,7 +56,7 @@ const PLAIN: &str = "-plain";
 /// A sink that is not transactional: its rows are visible at once, and after a failure some come
 /// again.
 #[derive(Clone, Copy, Debug)]
-pub struct PlainFiles {
+pub(crate) struct PlainFiles {
     /// The number of the process.
     pub process: u64,
 }
@@ -78,7 +78,7 @@ impl SinkConnector for PlainFiles {
 /// Writes the rows of one task to a visible file. Each write has a length and a checksum, because a
 /// writer that is lost may leave a part of its last writes.
 #[derive(Debug)]
-pub struct PlainWriter {
+pub(crate) struct PlainWriter {
     path: String,
     written: u64,
     buffer: Vec<u8>,
@@ -171,7 +171,7 @@ fn staged(name: &str) -> String {
 
 /// True if this process writes, or has written, the file of this path, and it is not visible yet.
 #[must_use]
-pub fn is_staged_by(process: u64, path: &str) -> bool {
+pub(crate) fn is_staged_by(process: u64, path: &str) -> bool {
     // The name ends with the numbers of the process, of the attempt and of the file.
     let writer = path.strip_prefix(STAGE).and_then(|name| name.rsplit('-').nth(2));
     writer.is_some_and(|number| number.parse::<u64>() == Ok(process))
@@ -292,7 +292,7 @@ pub(super) fn put(row: &[u8], out: &mut Vec<u8>) {
 ///
 /// # Errors
 /// As [`rows`], for the files of a transactional sink.
-pub fn rows_of(path: &str, bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+pub(crate) fn rows_of(path: &str, bytes: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     if !path.ends_with(PLAIN) {
         return rows(bytes);
     }

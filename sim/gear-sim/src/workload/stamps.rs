@@ -12,11 +12,11 @@ const ARRIVALS: &str = "arrivals-";
 
 /// The operator.
 #[derive(Clone, Copy, Debug)]
-pub struct Stamps;
+pub(crate) struct Stamps;
 
 /// What the operator emits for a row.
 #[must_use]
-pub const fn stamped(row: &Row, at: EventTime) -> Row {
+pub(crate) const fn stamped(row: &Row, at: EventTime) -> Row {
     (row.0, row.1, at.0, String::new())
 }
 
@@ -35,7 +35,7 @@ impl Process for Stamps {
 
 /// The sink for the times at which the rows of a source were read.
 #[must_use]
-pub fn arrivals(source: usize) -> String {
+pub(crate) fn arrivals(source: usize) -> String {
     format!("{ARRIVALS}{source}")
 }
 

@@ -27,7 +27,7 @@ impl Sum for u64 {
 /// The first version.
 #[derive(Clone, Debug, Default, Record)]
 #[record(name = "Sum")]
-pub struct SumV1 {
+pub(crate) struct SumV1 {
     total: u64,
 }
 
@@ -44,7 +44,7 @@ impl Sum for SumV1 {
 /// The second version. It keeps two parts of the sum.
 #[derive(Clone, Debug, Default, Record)]
 #[record(name = "Sum", version = 2, was = SumV1)]
-pub struct SumV2 {
+pub(crate) struct SumV2 {
     before: Option<u64>,
     since: u64,
 }
@@ -68,7 +68,7 @@ impl Sum for SumV2 {
 /// The operator and the bytes of a quarantined record. A sum of the second version is written as
 /// the first version writes it: how it is divided into two parts depends on the schedule.
 #[must_use]
-pub fn in_first_version(entry: Quarantined) -> (String, Vec<u8>) {
+pub(crate) fn in_first_version(entry: Quarantined) -> (String, Vec<u8>) {
     let Quarantined { operator, record, bytes, .. } = entry;
     if record == type_name::<(u64, SumV2)>() {
         let mut rest = bytes.as_slice();

@@ -24,7 +24,7 @@ impl Tally {
 
 /// The time at which the timer of a record fires: at the latest, the end of time.
 #[must_use]
-pub const fn timer_of(at: i64) -> i64 {
+pub(crate) const fn timer_of(at: i64) -> i64 {
     (at.div_euclid(100) + 1).saturating_mul(100)
 }
 

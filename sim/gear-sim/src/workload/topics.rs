@@ -41,11 +41,11 @@ const UNSEEN: u64 = u64::MAX;
 type Plain = Stream<Row, FromInput<Row>>;
 
 /// The partitions of the input from which retention has removed records.
-pub type Overtaken = BTreeMap<TopicPartition, Met>;
+pub(crate) type Overtaken = BTreeMap<TopicPartition, Met>;
 
 /// What retention has removed from a partition, and what the job has reported about it.
 #[derive(Clone, Debug, Default)]
-pub struct Met {
+pub(crate) struct Met {
     /// All records that readers of committed records could ever see in the partition: offsets and
     /// values.
     pub records: Vec<(u64, Vec<u8>)>,
@@ -154,7 +154,7 @@ impl Topics {
     /// and if a reader finds all of that in the output. `build` builds the job. That takes long, so
     /// it is called only once the whole input is read.
     #[must_use]
-    pub fn is_through(
+    pub(crate) fn is_through(
         &self,
         brokers: &Brokers,
         sources: &[Rows],
@@ -253,7 +253,7 @@ fn places(rows: &Rows) -> BTreeMap<Vec<u8>, (usize, usize)> {
 /// reported. Also returns what is wrong with the missing records. `part` means that the app ended
 /// before it had read everything.
 #[must_use]
-pub fn read_at_all(
+pub(crate) fn read_at_all(
     (sources, ordered): (&[Rows], &[String]),
     overtaken: &Overtaken,
     found: &output::Rows,
@@ -335,7 +335,7 @@ fn topic(number: usize) -> String {
 
 /// True for the topics that a job reads.
 #[must_use]
-pub fn is_input(topic: &str) -> bool {
+pub(crate) fn is_input(topic: &str) -> bool {
     topic.starts_with(SOURCE)
 }
 

@@ -174,7 +174,7 @@ impl<T: Owned, F: Fn(T, T) -> T + Clone + Send + Sync + 'static> Aggregator<T> f
 
 /// When an aggregate without a window is emitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EmitWhen {
+pub(crate) enum EmitWhen {
     /// Once for each key, at the end of the input.
     End,
     /// After each record.

@@ -9,8 +9,7 @@
 //! Before the old version is told to stop, a user can call the change off by ending the new one.
 //!
 //! All of this follows from the state: the new version has no app master yet, and the old one has
-//! neither ended nor been told to. So the next leader continues with it. One of an earlier release
-//! waits for the end of the old version, and kills it after `RESTART_PATIENCE`.
+//! neither ended nor been told to. So the next leader continues with it.
 
 use alloc::format;
 

@@ -17,11 +17,11 @@ use crate::time::{Duration, Time};
 /// How long an app may take to stop when it is restarted. It should stop with one last epoch, so
 /// that nothing is processed twice. After this time it is killed, because the user wants the new
 /// app to run. The new app then processes again what was not committed.
-pub const RESTART_PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const RESTART_PATIENCE: Duration = Duration::from_secs(30);
 /// How much longer an app waits for the processes of the app before it. A process that hangs in a
 /// system call, for example on a dead mount, cannot be killed. The commit log does not accept its
 /// epochs any more, as with a process on a lost worker.
-pub const EXIT_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const EXIT_PATIENCE: Duration = Duration::from_secs(10);
 /// If an app continues from the state of another one, its first term is its id times this number.
 /// Ids rise, so this term is higher than that of every app master that wrote to the folder's commit
 /// log before, even if the masters have forgotten its app. The attempts of the two apps differ as

@@ -26,7 +26,7 @@ use crate::scheduler::Answer;
 
 /// Most failures in a row of the processes of a new version that has not committed an epoch. One
 /// more, and the last version that worked runs again.
-pub const UPDATE_FAILURES_MAX: u32 = 2;
+pub(crate) const UPDATE_FAILURES_MAX: u32 = 2;
 
 /// Accepts another version of an app, unless the client only asks whether this is possible. The
 /// old version runs on while executors of the new one start.

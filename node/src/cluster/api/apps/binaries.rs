@@ -38,14 +38,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// The name of a binary: the SHA-256 of its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Digest([u8; 32]);
+pub(crate) struct Digest([u8; 32]);
 
 impl Digest {
     /// The digest of a file.
     ///
     /// # Errors
     /// What the operating system says.
-    pub fn of_file(path: &FilePath) -> io::Result<Self> {
+    pub(crate) fn of_file(path: &FilePath) -> io::Result<Self> {
         use std::io::Read as _;
         let mut hasher = Sha256::new();
         let mut file = std::fs::File::open(path)?;
@@ -62,13 +62,13 @@ impl Digest {
 
     /// The digest with these bytes, as the masters store it.
     #[must_use]
-    pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }
 
     /// Its bytes.
     #[must_use]
-    pub fn to_bytes(self) -> Vec<u8> {
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
         self.0.to_vec()
     }
 }
@@ -94,7 +94,7 @@ impl FromStr for Digest {
 }
 
 /// Fetches binaries from the nodes that have them.
-pub struct PeerBinaries<F> {
+pub(crate) struct PeerBinaries<F> {
     peers: Peers,
     nodes: F,
     /// A node that sends nothing for this long is given up.
@@ -110,7 +110,7 @@ impl<F> fmt::Debug for PeerBinaries<F> {
 impl<F: Fn() -> Vec<NodeInfo> + Send + Sync + 'static> PeerBinaries<F> {
     /// Fetches from the other nodes, which `nodes` lists.
     #[must_use]
-    pub const fn new(peers: Peers, nodes: F) -> Self {
+    pub(crate) const fn new(peers: Peers, nodes: F) -> Self {
         Self { peers, nodes, silence: SILENCE_MAX }
     }
 }

@@ -56,7 +56,7 @@ struct StoredDates {
 
 /// What a node has noted about the dates of apps. The notes survive its restart.
 #[derive(Clone, Debug, Default)]
-pub struct DateNotes(Arc<Notes>);
+pub(crate) struct DateNotes(Arc<Notes>);
 
 #[derive(Debug, Default)]
 struct Notes {

@@ -1,7 +1,7 @@
 //! What all endpoints share: sockets, access, errors, and requests to other nodes.
 
 pub(super) mod auth;
-pub mod bodies;
+pub(crate) mod bodies;
 pub(super) mod extract;
 pub(super) mod origins;
 pub(super) mod peers;

@@ -24,7 +24,7 @@ const SHARED_SECONDS: &str = "600";
 
 /// The names and origins that an operator has given to a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct WebOrigins {
+pub(crate) struct WebOrigins {
     /// Host names, as [`plain`] writes them.
     names: Vec<String>,
     /// Origins as browsers write them, such as `https://gear.example.org`.
@@ -38,7 +38,7 @@ impl WebOrigins {
     ///
     /// # Errors
     /// If the text is not an origin: a sentence for the user.
-    pub fn add_origin(&mut self, text: &str) -> Result<(), String> {
+    pub(crate) fn add_origin(&mut self, text: &str) -> Result<(), String> {
         let url = parse(text)?;
         self.add_name(url.host_str().unwrap_or_default());
         self.origins.push(url.origin().ascii_serialization());
@@ -50,7 +50,7 @@ impl WebOrigins {
     ///
     /// # Errors
     /// If the text is not an origin: a sentence for the user.
-    pub fn add_frame(&mut self, text: &str) -> Result<(), String> {
+    pub(crate) fn add_frame(&mut self, text: &str) -> Result<(), String> {
         self.frames.push(parse(text)?.origin().ascii_serialization());
         Ok(())
     }
@@ -61,7 +61,7 @@ impl WebOrigins {
     }
 
     /// Adds a host name to which the node answers.
-    pub fn add_name(&mut self, name: &str) {
+    pub(crate) fn add_name(&mut self, name: &str) {
         self.names.push(plain(name));
     }
 

@@ -25,7 +25,7 @@ const ALL_NODES_TIMES: u32 = 4;
 
 /// The other nodes.
 #[derive(Clone, Debug)]
-pub struct Peers {
+pub(crate) struct Peers {
     trusted: Arc<Mutex<Trusted>>,
     token: Option<NodeToken>,
 }
@@ -48,7 +48,10 @@ impl Peers {
     ///
     /// # Errors
     /// If the authority's certificate cannot be used.
-    pub fn new(token: Option<NodeToken>, authority: Option<&Path>) -> Result<Self, TlsError> {
+    pub(crate) fn new(
+        token: Option<NodeToken>,
+        authority: Option<&Path>,
+    ) -> Result<Self, TlsError> {
         // The stamp is taken first, so that a change in the meantime is noticed at the next check.
         let stamp = authority.and_then(stamp);
         let (http, looked) = (Http::new(authority)?, Some(Instant::now()));

@@ -47,7 +47,7 @@ pub(crate) struct Limits {
 
 /// Why the REST API cannot be served.
 #[derive(Debug, thiserror::Error)]
-pub enum ServeError {
+pub(crate) enum ServeError {
     /// The port is taken, or the address is another machine's.
     #[error("REST cannot be served at {at}: {error}; give another address with --http")]
     Listen {
@@ -63,7 +63,7 @@ pub enum ServeError {
 
 /// A running REST server; dropping it stops the server.
 #[derive(Debug)]
-pub struct RestServer {
+pub(crate) struct RestServer {
     address: SocketAddr,
     handle: Handle<SocketAddr>,
     certificate: Option<RustlsConfig>,
@@ -72,19 +72,19 @@ pub struct RestServer {
 impl RestServer {
     /// The address on which it listens.
     #[must_use]
-    pub const fn address(&self) -> SocketAddr {
+    pub(crate) const fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// The TLS configuration, through which the certificate can be replaced for new connections.
     /// None without TLS.
     #[must_use]
-    pub fn certificate(&self) -> Option<RustlsConfig> {
+    pub(crate) fn certificate(&self) -> Option<RustlsConfig> {
         self.certificate.clone()
     }
 
     /// Accepts no more connections, and lets running requests finish.
-    pub fn end(&self) {
+    pub(crate) fn end(&self) {
         self.handle.graceful_shutdown(Some(LAST_REQUESTS_TIME));
     }
 }
@@ -99,7 +99,7 @@ impl Drop for RestServer {
 ///
 /// # Errors
 /// If the address cannot be used.
-pub fn listen(at: SocketAddr) -> Result<TcpListener, ServeError> {
+pub(crate) fn listen(at: SocketAddr) -> Result<TcpListener, ServeError> {
     let error = |error| ServeError::Listen { at, error };
     let listener = TcpListener::bind(at).map_err(error)?;
     listener.set_nonblocking(true).map_err(error)?;
@@ -110,7 +110,7 @@ pub fn listen(at: SocketAddr) -> Result<TcpListener, ServeError> {
 ///
 /// # Errors
 /// If the socket or the certificate cannot be used.
-pub fn serve(
+pub(crate) fn serve(
     api: Api,
     listener: TcpListener,
     tls: Option<&tls::Files>,

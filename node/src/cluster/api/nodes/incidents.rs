@@ -63,7 +63,7 @@ impl Actions {
 
 /// The terms in which the master of a node has led the others, the oldest first.
 #[derive(Debug, Default)]
-pub struct LedTerms(Mutex<VecDeque<(MasterTerm, SystemTime)>>);
+pub(crate) struct LedTerms(Mutex<VecDeque<(MasterTerm, SystemTime)>>);
 
 impl LedTerms {
     /// Notes that the master leads in this term.

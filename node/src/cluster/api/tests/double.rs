@@ -226,10 +226,6 @@ impl Backend for Double {
         self.here.clone()
     }
 
-    fn is_ready(&self) -> bool {
-        self.waits.lock().expect("not poisoned").is_empty()
-    }
-
     fn turned_away(&self) -> TurnedAway {
         TurnedAway::default()
     }
@@ -242,8 +238,8 @@ impl Backend for Double {
         if self.stays_unanswered() {
             return std::future::pending().await;
         }
-        if !self.is_ready() {
-            let reason = self.waits.lock().expect("not poisoned").clone();
+        let reason = self.waits.lock().expect("not poisoned").clone();
+        if !reason.is_empty() {
             return Answer::Refused { reason };
         }
         let read = matches!(

@@ -102,7 +102,8 @@ fn a_name_stays_one_part_of_the_path() {
 fn an_operator_whose_service_is_down_is_named() {
     let task = |value| {
         let name = SERVICE_SILENCE.into();
-        let connector = vec![crate::api::types::ConnectorInfo { name, of: String::new(), value }];
+        let connector =
+            vec![crate::cluster::types::ConnectorInfo { name, of: String::new(), value }];
         TaskInfo { processor: "lookup".into(), connector, ..TaskInfo::default() }
     };
     assert_eq!(silent_service(&[task(0)]), None);

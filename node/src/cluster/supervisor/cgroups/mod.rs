@@ -382,7 +382,7 @@ async fn end(folder: &Path) -> usize {
 /// Whether the processes of jobs run in control groups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
-pub enum CgroupUse {
+pub(crate) enum CgroupUse {
     /// If the node is allowed to create control groups.
     #[default]
     Auto,

@@ -171,10 +171,8 @@ impl<B: Backend> Simulation<B> {
         };
         assembly.child(&ChildStart {
             order,
-            node,
             cluster: CLUSTER,
             incarnation,
-            seed,
             address,
             masters: &there.masters,
             files: &self.services[&self.files_home(order.process.app)].disk,
