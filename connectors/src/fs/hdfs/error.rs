@@ -47,6 +47,8 @@ pub enum Fault {
     },
     /// The login failed.
     Login(String),
+    /// A login could not begin, as happens without the library of Kerberos.
+    NoMechanism,
     /// Anything else.
     Other(String),
 }
@@ -133,6 +135,13 @@ impl Fault {
                 passing(format!("HDFS did not {what} within {} s", limit.as_secs_f32()))
             }
             Self::Login(said) => login(said),
+            Self::NoMechanism => meaning(
+                IoErrorKind::Denied,
+                "logging in with Kerberos could not begin; install the library libgssapi_krb5 \
+                 (package libgssapi-krb5-2 on Debian, krb5-libs on Red Hat), and check that the \
+                 name node offers Kerberos"
+                    .to_owned(),
+            ),
             Self::Other(said) => meaning(IoErrorKind::Other, said.clone()),
         }
     }
@@ -144,11 +153,7 @@ fn first_line(said: &str) -> &str {
 }
 
 fn login(said: &str) -> Meaning {
-    let (kind, advice) = if said.contains("libgssapi") {
-        let advice = "install the library libgssapi_krb5 (package libgssapi-krb5-2 on Debian, \
-                      krb5-libs on Red Hat)";
-        (IoErrorKind::Denied, advice)
-    } else if said.contains("Cannot contact any KDC") {
+    let (kind, advice) = if said.contains("Cannot contact any KDC") {
         (IoErrorKind::Unavailable, "check the KDC's address in the file that KRB5_CONFIG names")
     } else {
         let advice = "get a ticket with kinit (set KRB5CCNAME if its cache is not the default \
@@ -267,7 +272,6 @@ pub(crate) fn of(error: hdfs_native::HdfsError) -> Fault {
         E::FileNotFound(_) => Fault::Missing,
         E::DataTransferError(said) => Fault::Transfer(said),
         E::BlocksNotFound(said) => Fault::Transfer(format!("there is no replica of {said}")),
-        E::OperationFailed(said) if said.contains("libgssapi") => Fault::Login(said),
         E::OperationFailed(said) if said.contains("erasure-coded") => Fault::Other(
             "the folder is erasure-coded, and HDFS cannot make written data durable there before a \
              file is closed; choose a folder whose files are replicated, or make it one with `hdfs \
@@ -283,7 +287,7 @@ pub(crate) fn of(error: hdfs_native::HdfsError) -> Fault {
         E::OperationFailed(said) => Fault::Transfer(said),
         E::ChecksumError => Fault::Checksum,
         E::GSSAPIError(_, _, said) | E::SASLError(said) => Fault::Login(said),
-        error @ E::NoSASLMechanism => Fault::Login(error.to_string()),
+        E::NoSASLMechanism => Fault::NoMechanism,
         error => Fault::Other(error.to_string()),
     }
 }
@@ -365,7 +369,7 @@ mod tests {
             (late, Unavailable, "within 20 s"),
             (Fault::Login("no ticket".to_owned()), Denied, "kinit"),
             (Fault::Login("Ticket expired".to_owned()), Unavailable, "kinit"),
-            (Fault::Login("Failed to load libgssapi_krb".to_owned()), Denied, "install"),
+            (Fault::NoMechanism, Denied, "install"),
             (Fault::Login("Cannot contact any KDC".to_owned()), Unavailable, "KRB5_CONFIG"),
             (refusal("javax.security.sasl.SaslException", "GSS initiate"), Denied, "keytab"),
             (

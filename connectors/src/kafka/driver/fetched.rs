@@ -302,7 +302,7 @@ mod tests {
     fn an_error_that_the_library_does_not_name_is_an_unknown_one() {
         assert_eq!(code(0), None);
         assert_eq!(code(3), Some(Code::UnknownTopicOrPartition));
-        for newer in [103, 120, i32::MAX] {
+        for newer in [98, 1_000, i32::MAX] {
             assert_eq!(code(newer), Some(Code::Unknown), "{newer}");
         }
     }

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     fn headers(of: &[(&'static str, &str)]) -> HeaderMap {
-        let value = |it: &str| HeaderValue::from_str(it).expect("it is one");
+        let value = |it: &str| HeaderValue::from_bytes(it.as_bytes()).expect("it is one");
         of.iter().map(|(name, it)| (HeaderName::from_static(name), value(it))).collect()
     }
 
