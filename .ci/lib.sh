@@ -200,8 +200,8 @@ install_tools() {
 
 # Installs Java, and downloads Kafka, HDFS and an S3 server, unless an earlier run has.
 download_servers() {
-  if ! command -v jar >/dev/null || ! command -v mvn >/dev/null; then
-    install_packages openjdk-25-jdk-headless maven
-  fi
+  # Each by itself: a machine whose distribution lacks Java 25 may have it from elsewhere.
+  command -v jar >/dev/null || install_packages openjdk-25-jdk-headless
+  command -v mvn >/dev/null || install_packages maven
   tests/services/warm
 }
