@@ -177,12 +177,9 @@ fn connection(kind: ErrorKind, said: &str) -> Meaning {
             format!("the host is unknown ({said}); check the URL and HADOOP_CONF_DIR"),
         ),
         ErrorKind::PermissionDenied => (IoErrorKind::Denied, said.to_owned()),
-        // The name node sends the reason, but the client library drops it.
         ErrorKind::ConnectionAborted if said.contains("RPC listener") => (
             IoErrorKind::Unavailable,
-            "the name node closed the connection: either it is stopping, or it wants Kerberos and \
-             the configuration in HADOOP_CONF_DIR does not say so"
-                .to_owned(),
+            "the name node closed the connection, as it does when it stops".to_owned(),
         ),
         _ => (IoErrorKind::Unavailable, format!("HDFS cannot be reached: {said}")),
     };
@@ -216,6 +213,13 @@ fn refused(class: &str, said: &str) -> Meaning {
         | "ObserverRetryOnActiveException"
         | "RpcNoSuchProtocolException"
         | "BlockMissingException" => meaning(IoErrorKind::Unavailable, said.to_owned()),
+        // No right on a file would help, so this is not `Denied`.
+        "AccessControlException" if said.contains("SIMPLE authentication") => meaning(
+            IoErrorKind::Other,
+            "the name node wants Kerberos; set HADOOP_CONF_DIR to a configuration with \
+             `hadoop.security.authentication=kerberos`"
+                .to_owned(),
+        ),
         "AccessControlException" | "AuthorizationException" => {
             meaning(IoErrorKind::Denied, said.to_owned())
         }
@@ -286,6 +290,8 @@ pub(crate) fn of(error: hdfs_native::HdfsError) -> Fault {
         // At the end of a file this means that the name node has not heard of its blocks yet.
         E::OperationFailed(said) => Fault::Transfer(said),
         E::ChecksumError => Fault::Checksum,
+        // Without `dfs.namenode.kerberos.principal`, the library is needed before the login.
+        E::SASLError(said) if said.contains("libgssapi") => Fault::NoMechanism,
         E::GSSAPIError(_, _, said) | E::SASLError(said) => Fault::Login(said),
         E::NoSASLMechanism => Fault::NoMechanism,
         error => Fault::Other(error.to_string()),
@@ -375,6 +381,11 @@ mod tests {
             (
                 connection(ErrorKind::ConnectionAborted, "RPC listener disconnected"),
                 Unavailable,
+                "closed the connection",
+            ),
+            (
+                refusal("a.AccessControlException", "SIMPLE authentication is not enabled."),
+                Other,
                 "wants Kerberos",
             ),
         ] {

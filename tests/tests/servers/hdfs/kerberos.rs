@@ -114,9 +114,19 @@ fn who_cannot_log_in_hears_at_once_why_and_what_to_do() {
     without.env("LD_LIBRARY_PATH", room.path("libraries"));
     refused(&room, without, &["libgssapi_krb5", "install"]);
 
+    // The same with a configuration that does not name the principal of the name node.
+    let kerberos = "<name>hadoop.security.authentication</name><value>kerberos</value>";
+    let site = format!("<configuration><property>{kerberos}</property></configuration>");
+    room.write("short/core-site.xml", site);
+    let mut unnamed = realm.command(&room, &arguments);
+    unnamed.env("LD_LIBRARY_PATH", room.path("libraries"));
+    unnamed.env("HADOOP_CONF_DIR", room.path("short"));
+    refused(&room, unnamed, &["libgssapi_krb5", "install"]);
+
     let mut simple = realm.command(&room, &arguments);
-    simple.env_remove("HADOOP_CONF_DIR").env("GEAR_HDFS_WAIT_SECONDS", "2");
-    refused(&room, simple, &["wants Kerberos", "HADOOP_CONF_DIR"]);
+    simple.env_remove("HADOOP_CONF_DIR");
+    let ended = refused(&room, simple, &["wants Kerberos", "HADOOP_CONF_DIR"]);
+    assert!(!ended.err.contains("right to write"), "{ended:?}");
 
     let checkpoints = realm.0.url("gear");
     let stored = [&arguments[..], &["--checkpoints", &checkpoints]].concat();
