@@ -45,6 +45,8 @@ pub mod stand_ins;
 pub mod stdin;
 pub mod stdout;
 mod stream;
+#[cfg(any(feature = "cloud", feature = "http"))]
+mod tls;
 mod versioned;
 mod zipf;
 

@@ -17,9 +17,7 @@ pub fn client(
     limit: Duration,
     redirects: Policy,
 ) -> Result<Client, String> {
-    // If this fails, another provider of TLS is set already, which works as well.
-    #[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    crate::tls::install_provider();
     let mut builder = Client::builder().timeout(limit).redirect(redirects);
     if let Some(path) = authority {
         let found = fs::read(path).map_err(|error| error.to_string());

@@ -30,9 +30,7 @@ pub fn retries() -> RetryConfig {
 /// What all clouds have in common. `$timeout` counts unless the variable `$variable` is set.
 macro_rules! build {
     ($builder:expr, $key:ty, $url:expr, $timeout:expr, $variable:literal) => {{
-        // If this fails, another provider of TLS is set already, which works as well.
-        #[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        crate::tls::install_provider();
         let mut builder = $builder.with_url($url).with_retry(retries());
         if let Some(timeout) = $timeout.filter(|_| std::env::var_os($variable).is_none()) {
             let key = <$key>::Client(ClientConfigKey::Timeout);

@@ -46,9 +46,8 @@ pub enum TlsError {
     },
 }
 
-#[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(gear_net::tls::provider())
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {

@@ -78,8 +78,7 @@ async fn start(line: &'static Line, stalled: &'static [&'static str]) -> (InPart
         }
     });
     // If this fails, another test has done it.
-    #[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = gear_net::tls::provider().install_default();
     // As the proxy, the server gets the requests whatever proxy the environment names.
     let client = ClientOptions::new().with_allow_http(true).with_proxy_url(&url);
     let store = AmazonS3Builder::new()
