@@ -253,11 +253,13 @@ export class Table {
     const mark = way === "none" ? "" : MARKS[Math.min(at, 1)][way];
     // Numbers are looked at from the highest.
     const [usual, other] = number ? [`-${id}`, id] : [id, `-${id}`];
-    const next = keys[at] === usual ? other : usual;
     /** @param {MouseEvent} event */
     const choose = ({ shiftKey }) => {
-      const isSecond = shiftKey && at !== 0;
-      keep(`${this.options.name}-sort`, isSecond ? `${keys[0]},${next}` : next);
+      // The order may have changed since this heading was drawn.
+      const now = this.asked().sort.split(",");
+      const next = now.includes(usual) ? other : usual;
+      const isSecond = shiftKey && now[0] !== usual && now[0] !== other;
+      keep(`${this.options.name}-sort`, isSecond ? `${now[0]},${next}` : next);
     };
     return h(
       "th",

@@ -70,6 +70,20 @@ test("the focus is where the next key is of use", async () => {
   });
 });
 
+test("a second column sorts behind one that was chosen in the same frame", async () => {
+  await visit({ at: "#/apps/12" }, async (page) => {
+    await page.getByRole("button", { name: /^Held back/ }).waitFor();
+    await page.evaluate(`{
+      const all = [...document.querySelectorAll("th button")];
+      for (const [title, shiftKey] of [["Tasks", false], ["Held back", true]]) {
+        const button = all.find((it) => it.textContent.startsWith(title));
+        button.dispatchEvent(new MouseEvent("click", { shiftKey, bubbles: true }));
+      }
+    }`);
+    assert.match(page.url(), /processors-sort=-tasks%2C-blocked/);
+  });
+});
+
 test("the list of processors leads to what is known about one, and back", async () => {
   const phone = { viewport: { width: 360, height: 700 }, hasTouch: true, isMobile: true };
   for (const view of [{ viewport: { width: 1280, height: 600 } }, phone]) {
