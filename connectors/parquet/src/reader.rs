@@ -419,6 +419,16 @@ impl<T: Decodable> Source for ParquetReader<T> {
             && !self.arrivals().is_some_and(Arrivals::is_caught_up)
     }
 
+    fn ask_for_ends(&mut self, _: &[u32]) {
+        self.following.iter_mut().for_each(|following| following.arrivals.ask_for_end());
+    }
+
+    fn is_read_through(&self, partition: u32) -> Option<bool> {
+        let partition = self.partitions.get(partition as usize)?;
+        let arrivals = self.arrivals().filter(|_| partition.name == ARRIVALS);
+        Some(arrivals.map_or(partition.done, Arrivals::is_read_through))
+    }
+
     fn bytes_read(&self) -> u64 {
         self.bytes + self.range.as_ref().map_or(0, |(range, _)| range.bytes_read())
     }

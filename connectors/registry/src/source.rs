@@ -338,6 +338,14 @@ impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
         self.messages.is_unread(partition) || self.waits()
     }
 
+    fn ask_for_ends(&mut self, partitions: &[u32]) {
+        self.messages.ask_for_ends(partitions);
+    }
+
+    fn is_read_through(&self, partition: u32) -> Option<bool> {
+        self.messages.is_read_through(partition)
+    }
+
     fn bytes_read(&self) -> u64 {
         self.messages.bytes_read()
     }

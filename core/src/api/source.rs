@@ -501,6 +501,28 @@ pub trait Source: Send + 'static {
         false
     }
 
+    /// The engine wants to know when the source has given all that these partitions hold now. It
+    /// asks before the watermark passes an idle partition, and before a job uses a table. For a
+    /// partition that [stands for later ones](growing), it wants to know when the source has
+    /// announced all that exist now.
+    ///
+    /// Only note the request, and send it to the server in [`Self::advance`]. It replaces the one
+    /// before. The next one can follow as soon as [`Self::is_read_through`] has answered it.
+    fn ask_for_ends(&mut self, partitions: &[u32]) {
+        let _ = partitions;
+    }
+
+    /// For a partition of the last [`Self::ask_for_ends`]: true once the source has given all
+    /// records that were written to it before that call. Only what the source has learned after
+    /// that call can show this, so return false while a server does not answer. Results then wait.
+    ///
+    /// With `None`, the engine assumes it after the next [`Advance::Wait`], if
+    /// [`Self::is_caught_up`] and [`Self::is_unread`] agree. It does not wait for later partitions.
+    fn is_read_through(&self, partition: u32) -> Option<bool> {
+        let _ = partition;
+        None
+    }
+
     /// When the last record of this partition was written, if the source has read all of them and
     /// knows that. Asked while memory is short: a log of last month is then idle at once, and the
     /// other partitions do not wait a whole idle time for it.
@@ -545,6 +567,9 @@ pub struct ConnectorFigure {
 /// The metric of the partition that holds back the event time of a source's task: when it last had
 /// a record, in seconds since 1970.
 pub const SILENT_SINCE: &str = "silent_since_timestamp_seconds";
+/// The metric of a silent partition that the watermark cannot pass, because the source has not read
+/// all that it holds: when the engine asked for that, in seconds since 1970.
+pub(crate) const UNANSWERED_SINCE: &str = "unanswered_since_timestamp_seconds";
 /// The metric of a source's task that counts its idle partitions.
 pub const IDLE_PARTITIONS: &str = "idle_partitions";
 /// The metric of a source's task that counts its partitions which wait, because they are ahead in
@@ -561,8 +586,8 @@ pub const UNSORTED_PARTITIONS: &str = "unsorted_partitions";
 pub(crate) const WAITS_FOR_END: &str = "waits_for_end";
 /// The metric of a source's task whose event time is that of the machine's clock. Its value is 1.
 pub(crate) const FOLLOWS_CLOCK: &str = "follows_clock";
-/// The metric of any task that is idle, because all of its partitions or inputs are. Its value is
-/// 1; other tasks do not have it.
+/// The metric of a task whose watermark holds no other one back: all its partitions are idle, or it
+/// feeds a table that is loaded. Its value is 1; other tasks do not have it.
 pub const IDLE: &str = "idle";
 /// The metric of a source that says how many records it has yet to read. With it, autoscaling can
 /// size a step; without it, each step doubles the executors.

@@ -57,6 +57,14 @@ impl<S: Source> Source for EncodingReader<S> {
         self.source.is_unread(partition)
     }
 
+    fn ask_for_ends(&mut self, partitions: &[u32]) {
+        self.source.ask_for_ends(partitions);
+    }
+
+    fn is_read_through(&self, partition: u32) -> Option<bool> {
+        self.source.is_read_through(partition)
+    }
+
     fn taken_number(&self) -> Option<u32> {
         self.source.taken_number()
     }

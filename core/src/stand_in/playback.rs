@@ -197,6 +197,10 @@ impl Source for PlaybackReader {
         self.heads.is_empty()
     }
 
+    fn is_read_through(&self, partition: u32) -> Option<bool> {
+        Some(!self.is_unread(partition))
+    }
+
     fn is_unread(&self, partition: u32) -> bool {
         self.parts.get(partition as usize).is_some_and(|part| !part.left.is_empty())
     }

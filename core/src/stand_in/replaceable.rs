@@ -56,6 +56,7 @@ impl<R: Source> Source for SourceOrStandIn<R, AnyReader> {
         fn has_failed_for_good() -> bool;
         fn positions() -> Vec<Partition>;
         fn is_unread(partition: u32) -> bool;
+        fn is_read_through(partition: u32) -> Option<bool>;
         fn silent_since(partition: u32) -> Option<WallTime>;
         fn earliest(partition: u32) -> Option<crate::time::EventTime>;
         fn taken_number() -> Option<u32>;
@@ -66,6 +67,7 @@ impl<R: Source> Source for SourceOrStandIn<R, AnyReader> {
 
     forward!(&mut Self {
         fn skip_to_end() -> bool;
+        fn ask_for_ends(partitions: &[u32]);
         fn open(partitions: &[Partition], cx: &mut SourceContext<'_>) -> Result<(), String>;
         fn skip(partition: u32, records: u64) -> u64;
         fn set_order(order: ReadOrder<'_>) -> bool;

@@ -403,7 +403,7 @@ impl<Out: Owned> Reader for Changes<Out> {
             if has_kept && !out.has_state() {
                 return stop("the source has kept rows, which a connector around it cannot save");
             }
-            reporter.set_behind(has_kept);
+            reporter.set_behind(true);
             let mut server =
                 SourceServer::open(self, &reporter, after.as_ref(), out.has_state()).await?;
             self.has_worked.store(true, Ordering::Relaxed);

@@ -268,6 +268,17 @@ impl Arrivals {
         self.open.is_empty() && (self.known.is_none() || has_listed)
     }
 
+    /// For `Source::ask_for_ends` about the partition [`ARRIVALS`].
+    pub fn ask_for_end(&mut self) {
+        self.lister.ask();
+    }
+
+    /// For `Source::is_read_through` about that partition.
+    #[must_use]
+    pub fn is_read_through(&self) -> bool {
+        self.lister.has_answered() && self.is_caught_up()
+    }
+
     /// Completes the positions of the reader.
     pub fn save(&self, positions: &mut Vec<Partition>) {
         if let Some(own) = positions.iter_mut().find(|it| it.name == ARRIVALS) {

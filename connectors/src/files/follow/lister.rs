@@ -6,9 +6,11 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::Time;
 
+use crate::files::arrivals::is_object;
 use crate::files::sink::own_folders::leave_out;
 use crate::files::text::error::is_missing;
 use crate::files::text::warnings::Warnings;
+use crate::fs::capabilities;
 
 /// How often the patterns are listed, if they stand for few files.
 pub(super) const LIST_EVERY: Duration = Duration::from_secs(1);
@@ -17,12 +19,35 @@ pub(super) const LIST_EVERY: Duration = Duration::from_secs(1);
 const LISTED_PER_SECOND: usize = 10_000;
 /// How often to ask for a list that is not complete.
 const LIST_POLL: Duration = Duration::from_millis(50);
+/// Fewer local files than this are listed again at once if the watermark waits for that.
+const LISTED_AT_ONCE: usize = 100;
+/// After a quiet time, this many lists may follow each other without a pause.
+const LISTS_IN_A_ROW: u32 = 4;
+/// The shortest time between two lists of a file system on a server, on average.
+const REMOTE_PAUSE: Duration = Duration::from_millis(100);
+
+/// How far a request of the engine for a new list has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum ListRequest {
+    #[default]
+    Answered,
+    /// No list has begun since the request.
+    Waiting,
+    Begun,
+}
 
 /// Lists the patterns of a source now and then.
 #[derive(Debug, Default)]
 pub(crate) struct Lister {
     /// When to list next.
     at: Time,
+    /// When to list next if the engine asks for it.
+    soonest: Time,
+    /// When the shortest pauses of all lists so far would be over.
+    paid_until: Time,
+    request: ListRequest,
+    /// A list has begun, and is not complete.
+    is_listing: bool,
     /// True once [`Self::list`] has returned the files that were there at the start.
     pub(crate) has_listed: bool,
     /// False if a pattern of the last list has failed.
@@ -43,6 +68,19 @@ impl Lister {
         self.at
     }
 
+    /// The engine waits for a list that begins after this call.
+    pub(crate) fn ask(&mut self) {
+        self.request = ListRequest::Waiting;
+        if !self.is_listing {
+            self.at = self.at.min(self.soonest);
+        }
+    }
+
+    /// True once [`Self::list`] has returned the list that the engine has asked for.
+    pub(crate) fn has_answered(&self) -> bool {
+        self.request == ListRequest::Answered
+    }
+
     /// The files of all patterns, if it is time to list them and the list is complete.
     pub(crate) fn list(
         &mut self,
@@ -53,6 +91,9 @@ impl Lister {
     ) -> Option<Vec<FileInfo>> {
         if now < self.at {
             return None;
+        }
+        if !std::mem::replace(&mut self.is_listing, true) && self.request == ListRequest::Waiting {
+            self.request = ListRequest::Begun;
         }
         while let Some(pattern) = patterns.get(self.next) {
             match files.list_soon(pattern) {
@@ -72,7 +113,7 @@ impl Lister {
             }
             self.next += 1;
         }
-        self.next = 0;
+        (self.next, self.is_listing) = (0, false);
         let (mut found, mut trouble) = std::mem::take(&mut self.found);
         (self.is_complete, self.outage) = (trouble.is_empty(), None);
         let has_own = leave_out(patterns, &mut found);
@@ -95,6 +136,28 @@ impl Lister {
         }
         self.trouble = trouble;
         self.at = now + LIST_EVERY * (1 + found.len() / LISTED_PER_SECOND) as u32;
+        let pause = shortest_pause(patterns, found.len());
+        self.paid_until = (self.paid_until.max(now) + pause).min(now + pause * LISTS_IN_A_ROW);
+        let advance = (pause * (LISTS_IN_A_ROW - 1)).as_nanos() as u64;
+        self.soonest = self.at.min(Time(self.paid_until.0.saturating_sub(advance)));
+        match self.request {
+            ListRequest::Waiting => self.at = self.soonest,
+            ListRequest::Begun | ListRequest::Answered => self.request = ListRequest::Answered,
+        }
         Some(found)
+    }
+}
+
+/// The shortest time between two lists of this many files, on average.
+fn shortest_pause(patterns: &[String], files: usize) -> Duration {
+    let counted = if files < LISTED_AT_ONCE { 0 } else { files };
+    let pause = LIST_EVERY * counted as u32 / LISTED_PER_SECOND as u32;
+    if patterns.iter().any(|pattern| is_object(pattern)) {
+        // An object store bills each request.
+        pause + LIST_EVERY
+    } else if patterns.iter().any(|pattern| capabilities(pattern).is_remote) {
+        pause + REMOTE_PAUSE
+    } else {
+        pause
     }
 }

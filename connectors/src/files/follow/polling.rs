@@ -16,6 +16,8 @@ pub(crate) struct Polling {
     pub(crate) silent_since: Option<WallTime>,
     /// When to look for new lines.
     pub(crate) look_at: Time,
+    /// The engine waits until a read meets the end of the log.
+    pub(crate) is_asked: bool,
 }
 
 impl Polling {

@@ -25,6 +25,9 @@ use crate::files::text::warnings::Warnings;
 use crate::fs::ONCE;
 use crate::fs::capabilities;
 
+/// This many quiet logs are read at once if the watermark waits for that. More keep their turns.
+const ASKED_AT_ONCE: usize = 64;
+
 /// The partitions by their numbers, and what the followed ones among them share.
 #[derive(Default)]
 pub(crate) struct Parts {
@@ -118,6 +121,39 @@ impl Parts {
             Part::Split(_) | Part::Arrivals | Part::Free => true,
         };
         self.pending.is_empty() && self.arrivals.is_caught_up() && self.parts.iter().all(is_known)
+    }
+
+    /// See `Source::ask_for_ends`.
+    pub(crate) fn ask_for_ends(&mut self, numbers: &[u32]) {
+        let are_few = numbers.len() <= ASKED_AT_ONCE;
+        for number in numbers {
+            match self.parts.get_mut(*number as usize) {
+                Some(Part::Tail(tail)) => {
+                    tail.polling.is_asked = true;
+                    if are_few && !capabilities(&tail.cursor.path).is_remote {
+                        tail.polling.look_at = Time::ZERO;
+                    }
+                }
+                Some(Part::Discovery(discovery)) => discovery.lister.ask(),
+                Some(Part::Arrivals) => self.arrivals.ask_for_end(),
+                Some(Part::Split(_) | Part::Free) | None => {}
+            }
+        }
+    }
+
+    /// See `Source::is_read_through`.
+    pub(crate) fn is_read_through(&self, number: usize) -> Option<bool> {
+        Some(match self.parts.get(number)? {
+            part if part.is_done() => true,
+            // Nothing says what the writer of a pipe has yet to write.
+            part if part.is_once() => return None,
+            Part::Split(_) | Part::Free => false,
+            Part::Tail(tail) => !tail.polling.is_asked,
+            Part::Discovery(it) => {
+                it.lister.has_answered() && it.known.is_complete() && self.pending.is_empty()
+            }
+            Part::Arrivals => self.arrivals.is_read_through(),
+        })
     }
 
     /// True if the current file is a followed one that the user has not named: it is in a folder,

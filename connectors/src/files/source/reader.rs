@@ -163,6 +163,14 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
         })
     }
 
+    fn ask_for_ends(&mut self, partitions: &[u32]) {
+        self.parts.ask_for_ends(partitions);
+    }
+
+    fn is_read_through(&self, partition: u32) -> Option<bool> {
+        self.parts.is_read_through(partition as usize)
+    }
+
     fn silent_since(&self, partition: u32) -> Option<WallTime> {
         self.parts.get(partition as usize)?.tail()?.polling.silent_since
     }

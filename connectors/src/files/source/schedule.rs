@@ -13,6 +13,7 @@ use super::turn::Turn;
 use crate::faults::{Fault, Faults};
 use crate::files::follow::following::Fill;
 use crate::files::follow::lister::Lister;
+use crate::files::follow::tail::TailState;
 use crate::files::text::error::ReadError;
 use crate::files::text::lines::Line;
 use crate::files::text::warnings::Warnings;
@@ -166,6 +167,8 @@ impl Scheduler {
             if tail.state.is_gone() && !was_gone {
                 tail.polling.note_data(cx.now);
             }
+            let has_more = matches!(tail.state, TailState::Searching | TailState::Draining { .. });
+            tail.polling.is_asked &= has_more || !is_at_end;
             if is_at_end && self.order.is_some() && tail.polling.silent_since.is_none() {
                 let times = cx.files.times(&tail.cursor.at);
                 tail.polling.silent_since = times.map(|times| times.written);

@@ -381,11 +381,16 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
         self.lines.set_order(order)
     }
 
+    fn ask_for_ends(&mut self, partitions: &[u32]) {
+        self.lines.ask_for_ends(partitions);
+    }
+
     forward! { lines:
         fn positions(&self) -> Vec<Partition>;
         fn has_failed_for_good(&self) -> bool;
         fn is_read_once(&self, partition: u32) -> bool;
         fn is_unread(&self, partition: u32) -> bool;
+        fn is_read_through(&self, partition: u32) -> Option<bool>;
         fn silent_since(&self, partition: u32) -> Option<WallTime>;
         fn taken_number(&self) -> Option<u32>;
         fn is_caught_up(&self) -> bool;

@@ -160,11 +160,16 @@ impl<T: Decodable, F: Faults> Source for JsonReader<T, F> {
         self.messages.set_order(order)
     }
 
+    fn ask_for_ends(&mut self, partitions: &[u32]) {
+        self.messages.ask_for_ends(partitions);
+    }
+
     forward! { messages:
         fn positions(&self) -> Vec<Partition>;
         fn is_caught_up(&self) -> bool;
         fn has_failed_for_good(&self) -> bool;
         fn is_unread(&self, partition: u32) -> bool;
+        fn is_read_through(&self, partition: u32) -> Option<bool>;
         fn bytes_read(&self) -> u64;
         fn figures(&self) -> Vec<ConnectorFigure>;
     }

@@ -238,7 +238,7 @@ impl<S: Shape, F: Faults> KafkaSource<S, F> {
 
     /// Interval at which the source looks for new partitions. It reads them from their first record
     /// on. The task that finds a new partition reads it; the next start distributes all partitions
-    /// again.
+    /// again. A source with watermarks also looks before each new watermark.
     #[must_use]
     pub const fn discover_every(mut self, interval: Duration) -> Self {
         self.plan.discover_every = interval;

@@ -41,9 +41,10 @@ impl Reporter {
         }
     }
 
-    /// Says whether records may wait at the server while the reader does something else. Its
-    /// partition does not count as silent then.
-    #[doc(hidden)]
+    /// Says whether records may wait at the server: set it before the reader connects, and clear it
+    /// when the reader has pushed the newest record. Meanwhile the partition does not become idle,
+    /// the watermark does not pass it, and a job waits for its table. Without this call, a reader
+    /// that waits for anything counts as having read all.
     pub fn set_behind(&self, is_behind: bool) {
         self.reports().is_behind = is_behind;
     }

@@ -266,6 +266,34 @@ fn a_broker_that_is_killed_and_comes_back_loses_and_doubles_nothing() {
 }
 
 #[test]
+fn a_silent_partition_is_read_through_only_after_its_broker_has_answered() {
+    let services = lease(TEST_MAX);
+    let topic = fresh_topic(&services, 1, &[]);
+    let writer = Writer::transactional(&services, &topic);
+    let mut task = Task::new(source(&services, &topic).discover_every(TEST_MAX));
+    let is_through = |task: &Task| task.is_read_through(0) && task.is_read_through(1);
+    for count in 1..=5 {
+        writer.in_transaction(&topic, 0, "written before", true);
+        let asked = Instant::now();
+        task.ask_for_ends(&[0, 1]);
+        task.until(is_through);
+        println!("read through after {:?}", asked.elapsed());
+        assert_eq!(task.records.len(), count);
+    }
+    writer.grow(&topic, 2);
+    task.ask_for_ends(&[0, 1]);
+    task.until(is_through);
+    assert_eq!(task.partitions(), 3, "the new partition has been found");
+
+    services.kill("kafka").unwrap();
+    task.ask_for_ends(&[0, 1]);
+    (0..5).for_each(|_| task.quiet());
+    assert!(!task.is_read_through(0) && !task.is_read_through(1));
+    services.start_again("kafka").unwrap();
+    task.until(is_through);
+}
+
+#[test]
 fn partitions_that_are_added_are_read_from_their_first_record_on() {
     let services = lease(TEST_MAX);
     let topic = fresh_topic(&services, 1, &[]);

@@ -278,6 +278,20 @@ impl Task {
         assert!(self.reader.set_order(order));
     }
 
+    /// Asks for the ends of these partitions, as the engine does before it passes them.
+    pub(crate) fn ask_for_ends(&mut self, partitions: &[u32]) {
+        self.reader.ask_for_ends(partitions);
+    }
+
+    pub(crate) fn is_read_through(&self, partition: u32) -> bool {
+        self.reader.is_read_through(partition) == Some(true)
+    }
+
+    /// How many partitions the task has, with the one that stands for later ones.
+    pub(crate) fn partitions(&self) -> usize {
+        self.reader.positions().len()
+    }
+
     /// True if the task knows from where it will read a partition.
     pub(crate) fn knows_where(&self, place: usize) -> bool {
         self.reader.positions()[place].position.is_some()

@@ -64,6 +64,10 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             }
         }
         self.skips = false;
+        if self.misses_partitions() {
+            // This broker has not heard of them yet.
+            self.discover_at = self.discover_at.min(now + BACK_OFF.pause(0));
+        }
         Ok(())
     }
 

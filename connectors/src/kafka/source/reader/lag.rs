@@ -24,7 +24,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
     }
 
     /// The same for a partition that ends here.
-    fn lag_before(&self, end: u64, number: usize, part: &Part) -> Option<u64> {
+    pub(super) fn lag_before(&self, end: u64, number: usize, part: &Part) -> Option<u64> {
         // While no broker answers, the lag is as large as before.
         let (State::Reading(progress) | State::Asking(LastKnown::Read(progress))) = &part.state
         else {

@@ -3,6 +3,7 @@
 mod access;
 mod current;
 mod discovery;
+mod ends;
 mod lag;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -19,6 +20,7 @@ use gear_core::message::Partition;
 use gear_core::time::{Duration, EventTime, Time};
 
 use self::access::Access;
+use self::ends::EndRequests;
 use super::Plan;
 use super::decide::{
     Bounds, CannotContinue, Decision, LastKnown, Shorter, chosen, decide, fingerprint, micros,
@@ -68,6 +70,7 @@ pub struct KafkaReader<S: Shape, F: Faults = NoFaults> {
     plain_before: u64,
     round: u64,
     offset_request: OffsetRequest,
+    ends: EndRequests,
     discover_at: Time,
     discovering: bool,
     /// Events to return before the next record.
@@ -117,6 +120,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             plain_before: 0,
             round: 0,
             offset_request: OffsetRequest::default(),
+            ends: EndRequests::default(),
             discover_at: Time::ZERO,
             discovering: false,
             pending: VecDeque::new(),
@@ -291,6 +295,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         }
         if self.parts.iter().all(|part| part.done) {
             self.consumer = None;
+            self.ends.drop_client();
             return Ok(Some(Advance::End));
         }
         if events > EVENTS_PER_SLICE {
@@ -299,6 +304,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         if let Some(at) = self.renew_client(cx) {
             return Ok(Some(Advance::Wait(at)));
         }
+        self.request_ends(cx);
         self.ask(cx.now);
         let Some(consumer) = &mut self.consumer else { return Ok(Some(Advance::End)) };
         if let Some(numbers) = self.held.changed_pauses(self.parts.len()) {
@@ -638,6 +644,14 @@ impl<S: Shape, F: Faults> Source for KafkaReader<S, F> {
             let is_placed = matches!(part.state, State::Reading(_)) && !part.is_beyond;
             waits || !is_placed || self.lag(number, part) != Some(0)
         })
+    }
+
+    fn ask_for_ends(&mut self, partitions: &[u32]) {
+        self.ends.ask(partitions);
+    }
+
+    fn is_read_through(&self, partition: u32) -> Option<bool> {
+        Some(self.has_reached_end(partition as usize))
     }
 
     fn bytes_read(&self) -> u64 {

@@ -1,6 +1,7 @@
 //! Tests of the reader with the in-memory cluster.
 
 mod access;
+mod ends;
 mod history;
 mod lag;
 mod paused;

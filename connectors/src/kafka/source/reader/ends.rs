@@ -1,0 +1,139 @@
+//! Finds out where partitions end now, for
+//! [`Source::ask_for_ends`](gear_core::api::source::Source::ask_for_ends).
+//!
+//! The requests have a client of their own. A broker answers the requests of a connection in turn,
+//! so on that of the consumer they would wait behind a fetch that finds no records.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use gear_core::api::source::SourceContext;
+use gear_core::time::Time;
+
+use super::{BACK_OFF, KafkaReader};
+use crate::faults::Faults;
+use crate::kafka::port::{Consumer, Event, OffsetSpec, Request};
+use crate::kafka::source::part::State;
+use crate::kafka::source::{Shape, consumers};
+
+/// The partitions whose ends the engine wants to know.
+#[derive(Default)]
+pub(super) struct EndRequests {
+    /// Made for the first request, because many tasks never have one.
+    client: Option<Box<dyn Consumer>>,
+    /// The answer for each entry of `parts`: the offset behind its last record. For an entry that
+    /// stands for later partitions, it is the number of partitions that the topic has.
+    ends: BTreeMap<usize, Option<u64>>,
+    /// The entries of each request that was sent. A request has none if it is too old to count.
+    sent: VecDeque<Vec<usize>>,
+    /// When the next request may be sent.
+    at: Time,
+    failures: u32,
+}
+
+impl EndRequests {
+    pub(super) fn ask(&mut self, partitions: &[u32]) {
+        self.ends = partitions.iter().map(|number| (*number as usize, None)).collect();
+        self.sent.iter_mut().for_each(Vec::clear);
+    }
+
+    /// The next request gets a new client, which reads its certificates again.
+    pub(super) fn drop_client(&mut self) {
+        self.client = None;
+        self.sent.clear();
+    }
+
+    fn fail(&mut self, now: Time) {
+        self.at = now + BACK_OFF.pause(self.failures);
+        self.failures += 1;
+    }
+
+    /// Takes the answer to the oldest request.
+    fn take_answer(&mut self, mut found: impl Iterator<Item = Option<u64>>, now: Time) {
+        let mut is_complete = true;
+        for number in self.sent.pop_front().unwrap_or_default() {
+            let end = found.next().flatten();
+            is_complete &= end.is_some();
+            self.ends.insert(number, end);
+        }
+        if is_complete {
+            self.failures = 0;
+        } else {
+            self.fail(now);
+        }
+    }
+
+    /// Takes the events of the client. The consumer meets the same errors, and tells the user.
+    fn listen(&mut self, now: Time) {
+        while let Some(event) = self.client.as_mut().and_then(|client| client.poll()) {
+            match event {
+                Event::Topics(counts) => {
+                    self.take_answer(counts.into_iter().map(|it| it.ok().map(u64::from)), now);
+                }
+                Event::Offsets(found) => {
+                    self.take_answer(found.into_iter().flatten().map(|it| it.ok()?), now);
+                }
+                Event::Failed(_) => {
+                    self.drop_client();
+                    self.fail(now);
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+impl<S: Shape, F: Faults> KafkaReader<S, F> {
+    /// Takes the answers that have come, and asks for the ends that are still unknown.
+    pub(super) fn request_ends(&mut self, cx: &mut SourceContext<'_>) {
+        self.ends.ends.retain(|number, _| self.parts.get(*number).is_some_and(|it| !it.done));
+        if self.ends.ends.values().all(Option::is_some) {
+            return;
+        }
+        self.ends.listen(cx.now);
+        if self.misses_partitions() {
+            self.discover_at = cx.now;
+        }
+        if !self.ends.sent.is_empty() || cx.now < self.ends.at {
+            return;
+        }
+        if self.ends.client.is_none() {
+            // Records count that an open transaction hides, because they are written already.
+            self.ends.client = self.plan.settings().ok().and_then(|mut settings| {
+                settings.set("isolation.level", "read_uncommitted");
+                consumers(cx.files).ok()?.consumer(&settings).ok()
+            });
+        }
+        let Some(client) = &mut self.ends.client else { return self.ends.fail(cx.now) };
+        let unknown = self.ends.ends.iter().filter(|(_, end)| end.is_none()).map(|(it, _)| *it);
+        let (later, present): (Vec<_>, Vec<_>) =
+            unknown.partition(|number| matches!(self.parts[*number].state, State::Later(_)));
+        let of = |number: &usize| self.parts[*number].partition.clone();
+        if !later.is_empty() {
+            client.ask(Request::Topics(later.iter().map(|it| of(it).topic).collect()));
+            self.ends.sent.push_back(later);
+        }
+        if !present.is_empty() {
+            let partitions = present.iter().map(of).collect();
+            client.ask(Request::Offsets(vec![(OffsetSpec::Latest, partitions)]));
+            self.ends.sent.push_back(present);
+        }
+    }
+
+    /// True if an answer has shown partitions that the reader has not found yet.
+    pub(super) fn misses_partitions(&self) -> bool {
+        self.ends.ends.iter().any(|(number, count)| {
+            let state = self.parts.get(*number).map(|part| &part.state);
+            matches!(state, Some(State::Later(next)) if Some(u64::from(*next)) < *count)
+        })
+    }
+
+    /// True if the engine has got all that this entry of `parts` had when it asked.
+    pub(super) fn has_reached_end(&self, number: usize) -> bool {
+        let part = self.parts.get(number).filter(|part| !part.done);
+        let (Some(part), Some(end)) = (part, self.ends.ends.get(&number)) else { return true };
+        end.is_some_and(|end| match part.state {
+            State::Later(next) => u64::from(next) >= end && self.pending.is_empty(),
+            _ => self.lag_before(end, number, part) == Some(0),
+        })
+    }
+}
