@@ -88,7 +88,7 @@ fn frame(script: &mut Script<'_>) -> Vec<u8> {
     let kinds = [
         FrameKind::Batch,
         FrameKind::Watermark,
-        FrameKind::Idle,
+        FrameKind::Loaded,
         FrameKind::Barrier,
         FrameKind::End,
     ];

@@ -543,15 +543,15 @@ mod tests {
             let now = Time::ZERO + seconds(second);
             read(&mut clocks, now, [PRESENT * 1_000]);
             clocks.settle(now, true);
-            clocks.watermark(now);
+            clocks.advance(now);
             assert!(!clocks.is_idle(0), "since {second} s");
         }
         let now = Time::ZERO + seconds(6);
         read(&mut clocks, now, [PRESENT * 1_000]);
-        clocks.watermark(now);
+        clocks.advance(now);
         assert!(clocks.is_idle(0));
         read(&mut clocks, now, [PRESENT]);
-        clocks.watermark(now);
+        clocks.advance(now);
         assert!(!clocks.is_idle(0));
     }
 
@@ -563,7 +563,7 @@ mod tests {
             read(&mut clocks, Time::ZERO, (PRESENT - 200..PRESENT).chain([far]));
             let now = Time::ZERO + seconds(6);
             clocks.keep_unread(now, |_| is_unread);
-            clocks.watermark(now);
+            clocks.advance(now);
             assert_eq!(clocks.is_idle(0), !is_unread, "after a record of {far}");
         }
     }
@@ -577,7 +577,7 @@ mod tests {
                 let now = Time::ZERO + seconds(second);
                 read(&mut clocks, now, (0..200).map(|number| next + number * step));
                 next += 200 * step;
-                clocks.watermark(now);
+                clocks.advance(now);
                 assert!(!clocks.is_idle(0), "after {second} s, with a record every {step} s");
             }
         }

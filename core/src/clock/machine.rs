@@ -95,7 +95,7 @@ impl SilentAdvance {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Emit, PartitionClocks, Watermarks};
+    use super::super::{PartitionClocks, Watermarks};
     use super::*;
     use crate::time::{hours, millis, seconds};
 
@@ -118,12 +118,12 @@ mod tests {
     fn a_record_has_the_time_of_its_arrival_and_time_goes_on_without_it() {
         let mut clocks = arriving(START + 250_000);
         assert_eq!(clocks.time_of(EventTime(7)), EventTime(START + 250_000));
-        assert_eq!(clocks.watermark(at(0)), Emit::Advance(EventTime(START + 200_000)));
+        assert_eq!(clocks.advance(at(0)), Some(EventTime(START + 200_000)));
         assert_eq!(clocks.next_step(at(0)), Some(at(50)));
         clocks.tick(at(49), WallTime(START + 299_000));
-        assert_eq!(clocks.watermark(at(49)), Emit::Unchanged);
+        assert_eq!(clocks.advance(at(49)), None);
         clocks.tick(at(50), WallTime(START + 300_000));
-        assert_eq!(clocks.watermark(at(50)), Emit::Advance(EventTime(START + 300_000)));
+        assert_eq!(clocks.advance(at(50)), Some(EventTime(START + 300_000)));
         assert_eq!(clocks.holder(), None, "it waits for no partition");
     }
 
@@ -162,28 +162,23 @@ mod tests {
         let mut clocks = PartitionClocks::new(watermarks, 2, Time::ZERO);
         read(&mut clocks, 0, at(0), 100);
         read(&mut clocks, 1, at(1_000), 90);
-        assert_eq!(clocks.watermark(at(1_000)), Emit::Advance(second(88)));
-        assert_eq!(clocks.watermark(at(5_000)), Emit::Unchanged, "partition 0 is idle");
-        assert_eq!(clocks.advance_in_silence(at(5_000)), None);
-        assert_eq!(clocks.watermark(at(6_000)), Emit::Idle);
-        assert_eq!(clocks.advance_in_silence(at(6_000)), Some(second(98)));
+        assert_eq!(clocks.advance(at(1_000)), Some(second(88)));
+        assert_eq!(clocks.advance(at(5_000)), None, "partition 0 is idle");
+        assert_eq!(clocks.advance(at(6_000)), Some(second(98)));
         assert_eq!(clocks.next_step(at(6_000)), Some(at(6_100)));
-        assert_eq!(clocks.advance_in_silence(at(6_099)), None);
-        let next = second(98) + millis(100);
-        assert_eq!(clocks.advance_in_silence(at(6_150)), Some(next));
+        assert_eq!(clocks.advance(at(6_099)), None);
+        assert_eq!(clocks.advance(at(6_150)), Some(second(98) + millis(100)));
         assert_eq!(clocks.next_step(at(6_150)), Some(at(6_200)));
-        assert_eq!(clocks.advance_in_silence(at(66_000)), Some(second(158)));
+        assert_eq!(clocks.advance(at(66_000)), Some(second(158)));
         // It does not go back when a record comes that is earlier.
         read(&mut clocks, 0, at(70_000), 120);
-        assert_eq!(clocks.watermark(at(70_000)), Emit::Advance(second(158)));
-        assert_eq!(clocks.advance_in_silence(at(70_000)), None);
+        assert_eq!((clocks.advance(at(70_000)), clocks.current()), (None, second(158)));
     }
 
     #[test]
     fn a_source_without_records_has_no_event_time_that_could_go_on() {
         let watermarks = Watermarks::monotonic().advance_after(seconds(1));
         let mut clocks = PartitionClocks::new(watermarks, 1, Time::ZERO);
-        assert_eq!(clocks.watermark(at(1_000)), Emit::Idle);
-        assert_eq!(clocks.advance_in_silence(at(1_000)), None);
+        assert_eq!((clocks.advance(at(9_000)), clocks.follows()), (None, true));
     }
 }

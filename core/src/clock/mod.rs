@@ -15,5 +15,5 @@ pub mod watermarks;
 
 pub use far::FarRecord;
 pub use inputs::InputClock;
-pub use watermarks::{Emit, PartitionClocks, Strategy, WatermarkGenerator, Watermarks};
 pub(crate) use watermarks::{LAST, PartitionProbe};
+pub use watermarks::{PartitionClocks, Strategy, WatermarkGenerator, Watermarks};

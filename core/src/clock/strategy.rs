@@ -47,7 +47,7 @@ use crate::time::{Duration, EventTime};
 /// - A pipe or a socket waits only for a partition that has records to read.
 /// - Files with neither order, sources in processing time, and a table in files without watermarks
 ///   never wait. The others wait for them.
-/// - An endless source without watermarks, and an idle or ended partition, take no part.
+/// - An endless source without watermarks, and an idle or ended partition, never wait.
 ///
 /// The partition with the lowest watermark never waits. Epochs commit while partitions are paused,
 /// and a paused partition does not become idle.
@@ -219,13 +219,18 @@ impl Watermarks {
     ///   while the job is lagging, while an open transaction hides records, or before a broker has
     ///   reported the partition's end offset. The source gets that offset every two seconds, so
     ///   choose a longer `span`.
-    /// - When an idle partition gets records again, it counts for the watermark again. These
-    ///   records can be late, because the watermark has advanced.
+    /// - The watermark passes an idle partition only after the source has asked for its records,
+    ///   and has read them. So while a server does not answer, results wait.
+    /// - When an idle partition gets records again, it counts for the watermark again. Such a
+    ///   record is late only if one that is later by more than the bound was written before it.
     /// - When a job resumes, after a failure or as a new version, records may have arrived in the
     ///   meantime. So a partition that was idle holds the watermark back again until the source has
     ///   looked for them, which usually takes two seconds.
-    /// - If all partitions are idle, the watermark does not advance. The last windows emit their
-    ///   results when a record with a later time arrives, or when the input ends.
+    /// - If all partitions of the source are idle, it goes with the slowest source that it meets at
+    ///   an operator with state, such as a join. That needs the app master.
+    /// - If those are idle too, the watermark stays behind the latest record of all. The last
+    ///   windows emit their results when a record with a later time arrives, or when the input
+    ///   ends.
     #[must_use]
     pub fn idle_after(mut self, silence: Duration) -> Self {
         self.idle_after = Some(silence);
@@ -237,7 +242,8 @@ impl Watermarks {
     /// comes any more. A partition that has been silent for this time is also idle, as with
     /// [`Self::idle_after`].
     ///
-    /// A record that comes after the silence is late if event time has passed it.
+    /// A record that comes after the silence is late if event time has passed it. An outage is not
+    /// a silence: event time continues only as far as the source has found no records.
     #[must_use]
     pub fn advance_after(mut self, silence: Duration) -> Self {
         self.advance_after = Some(silence);

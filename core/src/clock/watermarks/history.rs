@@ -197,7 +197,7 @@ impl PartitionClocks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::{Emit, Watermarks};
+    use crate::clock::Watermarks;
     use crate::time::{WallTime, seconds};
 
     fn clocks(watermarks: Watermarks, samples: &[&[i64]]) -> PartitionClocks {
@@ -212,16 +212,16 @@ mod tests {
         clocks
     }
 
-    fn advance(second: i64) -> Emit {
-        Emit::Advance(EventTime::from_seconds(second))
+    fn advance(second: i64) -> Option<EventTime> {
+        Some(EventTime::from_seconds(second))
     }
 
     #[test]
     fn an_unread_partition_begins_at_its_first_time_less_the_bound() {
         let mut clocks = clocks(Watermarks::bounded(seconds(5)), &[&[103, 100, 150], &[200, 201]]);
-        assert_eq!(clocks.watermark(Time::ZERO), advance(95));
+        assert_eq!(clocks.advance(Time::ZERO), advance(95));
         clocks.done(0);
-        assert_eq!(clocks.watermark(Time::ZERO), advance(195));
+        assert_eq!(clocks.advance(Time::ZERO), advance(195));
     }
 
     #[test]
@@ -230,9 +230,9 @@ mod tests {
         let mut clocks = clocks(watermarks, &[&[100, 101, 150, 144], &[200, 201]]);
         clocks.on_batch(0, Time::ZERO);
         clocks.on_record(0, EventTime::from_seconds(150));
-        assert_eq!(clocks.watermark(Time::ZERO), Emit::Unchanged);
+        assert_eq!(clocks.advance(Time::ZERO), None);
         clocks.release_unsorted(|_| true);
-        assert_eq!(clocks.watermark(Time::ZERO), advance(145));
+        assert_eq!(clocks.advance(Time::ZERO), advance(145));
     }
 
     #[test]
@@ -247,21 +247,21 @@ mod tests {
         clocks.learn(0, &scan);
         clocks.on_batch(0, Time::ZERO);
         clocks.on_record(0, EventTime::from_seconds(150));
-        assert_eq!(clocks.watermark(Time::ZERO), advance(95));
+        assert_eq!(clocks.advance(Time::ZERO), advance(95));
         clocks.done(0);
-        assert_eq!(clocks.watermark(Time::ZERO), advance(195));
+        assert_eq!(clocks.advance(Time::ZERO), advance(195));
     }
 
     #[test]
     fn a_single_sample_from_the_future_does_not_move_the_watermark() {
         const NOW: i64 = 1_795_161_600;
-        for (samples, expected) in [(1, Emit::Unchanged), (3, advance(2 * NOW))] {
+        for (samples, expected) in [(1, None), (3, advance(2 * NOW))] {
             let mut clocks = PartitionClocks::new(Watermarks::monotonic(), 1, Time::ZERO);
             clocks.set_clock(WallTime(NOW * 1_000_000));
             let mut probe = clocks.probe();
             (0..samples).for_each(|_| probe.take(EventTime::from_seconds(2 * NOW), true));
             clocks.learn(0, &probe);
-            assert_eq!(clocks.watermark(Time::ZERO), expected);
+            assert_eq!(clocks.advance(Time::ZERO), expected);
         }
     }
 
@@ -270,7 +270,7 @@ mod tests {
         let mut clocks = clocks(Watermarks::monotonic().idle_after(seconds(3)), &[&[1], &[2]]);
         let now = Time::ZERO + seconds(4);
         clocks.pass_over(now, seconds(4), |partition| partition == 1);
-        assert_eq!(clocks.watermark(now), advance(2));
+        assert_eq!(clocks.advance(now), advance(2));
         assert!(clocks.is_idle(0) && !clocks.is_idle(1));
     }
 }

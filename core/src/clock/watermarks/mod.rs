@@ -2,6 +2,7 @@
 
 mod arrivals;
 mod history;
+mod silent;
 mod statistics;
 
 use alloc::string::String;
@@ -17,35 +18,23 @@ use crate::time::{Duration, EventTime, Time, WallTime};
 
 use history::PartitionOutlook;
 pub(crate) use history::PartitionProbe;
+use silent::PendingWatermark;
 use statistics::StatisticsUse;
 
 /// The last time that a clock can pass: only the end of the stream is later. An operator that waits
 /// until its clock has passed a record takes later records for records of this time.
 pub(crate) const LAST: EventTime = EventTime(i64::MAX - 1);
 
-/// What the task of a source sends into its streams.
-#[doc(hidden)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Emit {
-    /// This watermark. It can be the same as the last one. Then it says that the task is not idle
-    /// any more, or what its watermark is after a restart.
-    Advance(EventTime),
-    /// That no partition is being read, so that the task does not hold back any clock.
-    Idle,
-    /// Nothing.
-    Unchanged,
-}
-
 /// The event times of the partitions that the task of a source reads, numbered from 0.
 ///
 /// The task's watermark is the lowest of the partitions that take part, and it never goes back. A
 /// partition without records takes part, and so stops the watermark, until it is idle. Partitions
-/// that are idle or done do not take part. If no partition takes part, the watermark stays and the
-/// task is [`Emit::Idle`]. The watermark only becomes the end of time when the stream ends.
+/// that are idle or done do not take part, but the watermark passes an idle one only after the
+/// source has been asked for its records. If no partition takes part, the task follows other tasks.
+/// The watermark only becomes the end of time when the stream ends.
 ///
 /// When an idle partition wakes, it returns with the event time that it had. Its records that are
-/// earlier than the watermark are late. The operators that receive them count them, and no record
-/// is lost.
+/// earlier than the watermark are late.
 ///
 /// Methods that take a partition panic if there is no partition with this number.
 #[doc(hidden)]
@@ -66,14 +55,23 @@ pub struct PartitionClocks {
     had_unsorted: bool,
     /// What is known about a partition before its probes.
     assumed: PartitionOutlook,
-    /// A seeded bug.
+    /// Seeded bugs.
     ignores_unread: bool,
+    ignores_answers: bool,
     /// True for those that were idle before a restart, until they have a record.
     were_idle: Vec<bool>,
     /// The source has read everything that came before it was opened.
     is_caught_up: bool,
     current: EventTime,
-    told: AnnouncedActivity,
+    /// No partition takes part.
+    follows: bool,
+    /// How far the watermark may go then.
+    target: EventTime,
+    /// How far the machine's clock has moved the watermark in a silence.
+    advanced: EventTime,
+    pending: Option<PendingWatermark>,
+    /// The partitions that stand for those which the source finds later.
+    later: Vec<u32>,
     /// The records that are too far ahead to move the event time of their partition.
     jumps: TimeJumps,
     units: TimeUnitCheck,
@@ -90,14 +88,6 @@ enum PartitionActivity {
     Since(Time),
     Idle,
     Done,
-}
-
-/// What the readers of the task know.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AnnouncedActivity {
-    /// The current watermark.
-    Current,
-    Idle,
 }
 
 impl PartitionClocks {
@@ -124,10 +114,15 @@ impl PartitionClocks {
             assumed: PartitionOutlook::UNKNOWN,
             next_files: None,
             ignores_unread: false,
+            ignores_answers: false,
             were_idle: Vec::new(),
             is_caught_up: false,
             current: EventTime::MIN,
-            told: AnnouncedActivity::Current,
+            follows: false,
+            target: EventTime::MIN,
+            advanced: EventTime::MIN,
+            pending: None,
+            later: Vec::new(),
         };
         for _ in 0..partitions {
             clocks.add(now);
@@ -304,7 +299,7 @@ impl PartitionClocks {
     /// Call it before [`Self::watermark`]. A partition that the source has not reached yet is not
     /// silent, so it does not become idle.
     pub(crate) fn keep_unread(&mut self, now: Time, is_unread: impl Fn(u32) -> bool) {
-        for partition in self.silent(now) {
+        for partition in self.overdue(now) {
             if is_unread(partition) {
                 self.activity[partition as usize] = PartitionActivity::Since(now);
                 self.jumps.on_unread(partition as usize);
@@ -312,52 +307,12 @@ impl PartitionClocks {
         }
     }
 
-    /// What to send into the streams. Call it after each batch and at [`Self::next_idle`]; each
-    /// result is returned once.
-    pub fn watermark(&mut self, now: Time) -> Emit {
-        self.fall_idle(now);
-        let lowest = match self.arrival {
-            None => self.participants().map(|(_, watermark)| watermark).min(),
-            // This also holds for partitions that appear later, so the task is never idle.
-            Some(arrival) => Some(arrival.watermark()),
-        };
-        let Some(lowest) = lowest else {
-            let was = core::mem::replace(&mut self.told, AnnouncedActivity::Idle);
-            return if was == AnnouncedActivity::Idle { Emit::Unchanged } else { Emit::Idle };
-        };
-        let was = core::mem::replace(&mut self.told, AnnouncedActivity::Current);
-        // A record or a generator can name the end of time, but only the stream itself ends there.
-        let lowest = self.confirmed(lowest).min(LAST);
-        if lowest > self.current {
-            self.current = lowest;
-        } else if was == AnnouncedActivity::Current {
-            return Emit::Unchanged;
-        }
-        Emit::Advance(self.current)
-    }
-
-    /// The watermark of a source in which nothing comes any more, if event time continues there.
-    /// Each is returned once. The task is still idle, so say that again behind it: where other
-    /// inputs continue, event time must not wait for this task. Call it after [`Self::watermark`].
-    pub(crate) fn advance_in_silence(&mut self, now: Time) -> Option<EventTime> {
-        let passed = self.silence.passed(now).filter(|_| self.told == AnnouncedActivity::Idle)?;
-        let numbers = 0..self.maxima.len() as u32;
-        let latest = numbers.map(|partition| self.watermark_of(partition));
-        let latest = latest.fold(self.silence.forgotten, EventTime::max);
-        let at = (latest + passed).min(LAST);
-        if latest == EventTime::MIN || at <= self.current {
-            return None;
-        }
-        self.current = at;
-        Some(at)
-    }
-
     /// When event time continues next if no record comes until then; none if it stands still.
     #[must_use]
     pub fn next_step(&self, now: Time) -> Option<Time> {
         match self.arrival {
             Some(arrival) => Some(now + arrival.next_step()),
-            None if self.told == AnnouncedActivity::Idle => self.silence.next_step(now),
+            None if self.follows => self.silence.next_step(now),
             None => None,
         }
     }
@@ -462,11 +417,10 @@ impl PartitionClocks {
     #[must_use]
     pub fn latest(&self, partition: u32) -> Option<EventTime> {
         let maximum = self.time_of(*self.maxima.get(partition as usize)?);
-        let goes_on =
-            self.watermarks.advance_after.is_some() && self.told == AnnouncedActivity::Idle;
+        let goes_on = self.follows && self.advanced > EventTime::MIN;
         let reached = match self.watermarks.strategy {
-            Strategy::Monotonic => self.current,
-            Strategy::Bounded(lateness) => self.current + lateness,
+            Strategy::Monotonic => self.advanced,
+            Strategy::Bounded(lateness) => self.advanced + lateness,
             Strategy::None | Strategy::Custom(_) => return Some(maximum),
         };
         // A partition without records has nothing to resume from.
@@ -551,7 +505,7 @@ impl PartitionClocks {
     }
 
     fn fall_idle(&mut self, now: Time) {
-        for partition in self.silent(now) {
+        for partition in self.overdue(now) {
             self.leave(partition, PartitionActivity::Idle);
         }
     }
@@ -567,7 +521,7 @@ impl PartitionClocks {
     }
 
     /// The partitions that take part although they have been silent for too long.
-    fn silent(&self, now: Time) -> Vec<u32> {
+    fn overdue(&self, now: Time) -> Vec<u32> {
         let Some(silence) = self.watermarks.idleness() else { return Vec::new() };
         let is_silent = |(partition, activity): &(u32, &PartitionActivity)| match **activity {
             PartitionActivity::Since(time) => {

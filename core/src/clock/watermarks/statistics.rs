@@ -96,7 +96,7 @@ impl PartitionClocks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::{Emit, Watermarks};
+    use crate::clock::Watermarks;
     use crate::time::{Time, seconds};
 
     const fn at(second: i64) -> EventTime {
@@ -116,12 +116,12 @@ mod tests {
     #[test]
     fn the_watermark_follows_the_statistics_and_waits_for_a_partition_without_any() {
         let mut clocks = clocks(&[Some(100), Some(300), None]);
-        assert_eq!(clocks.watermark(Time::ZERO), Emit::Unchanged);
+        assert_eq!(clocks.advance(Time::ZERO), None);
         clocks.done(2);
         [250, 251, 252, 95].into_iter().for_each(|it| clocks.on_record(0, at(it)));
-        assert_eq!(clocks.watermark(Time::ZERO), Emit::Advance(at(95)));
+        assert_eq!(clocks.advance(Time::ZERO), Some(at(95)));
         clocks.set_earliest(0, Some(at(400)));
-        assert_eq!(clocks.watermark(Time::ZERO), Emit::Advance(at(295)));
+        assert_eq!(clocks.advance(Time::ZERO), Some(at(295)));
         assert_eq!(clocks.take_early(), None);
     }
 
@@ -133,7 +133,7 @@ mod tests {
         assert!(text.contains(&format!("of `a` has the time {}", at(94))), "{text}");
         clocks.done(0);
         clocks.set_earliest(1, Some(at(300)));
-        assert_eq!((clocks.watermark(Time::ZERO), clocks.take_early()), (Emit::Unchanged, None));
+        assert_eq!((clocks.advance(Time::ZERO), clocks.take_early()), (None, None));
     }
 
     #[test]
@@ -142,6 +142,6 @@ mod tests {
         clocks.set_next_files(0);
         (100..=300).for_each(|it| clocks.on_record(1, at(it)));
         clocks.end(1, Time::ZERO);
-        assert_eq!(clocks.watermark(Time::ZERO), Emit::Advance(at(295)));
+        assert_eq!(clocks.advance(Time::ZERO), Some(at(295)));
     }
 }

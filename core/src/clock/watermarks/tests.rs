@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 // The prelude also exports a `Strategy`.
-use super::{Emit, LAST, PartitionClocks, WatermarkGenerator, Watermarks};
+use super::{LAST, PartitionClocks, WatermarkGenerator, Watermarks};
 use crate::limits::IDLE_AGAIN_AFTER;
 use crate::time::{Duration, EventTime, Time, hours};
 
@@ -29,24 +29,24 @@ fn a_partition_that_is_read_later_is_not_idle_meanwhile() {
     for time in 1..20 {
         read(&mut clocks, 0, now(time), &[time as i64]);
         clocks.keep_unread(now(time), |partition| partition == 1);
-        assert_eq!(clocks.watermark(now(time)), Emit::Unchanged, "at {time}");
+        assert_eq!(clocks.advance(now(time)), None, "at {time}");
     }
-    assert_eq!(clocks.watermark(now(21)), Emit::Advance(at(19)), "it is silent now");
+    assert_eq!(clocks.advance(now(21)), Some(at(19)), "it is silent now");
 }
 
 #[test]
 fn the_latest_record_is_the_watermark_or_the_bound_before_it() {
     let mut monotonic = PartitionClocks::new(Watermarks::monotonic(), 1, now(0));
     read(&mut monotonic, 0, now(0), &[5, 9, 7]);
-    assert_eq!(monotonic.watermark(now(0)), Emit::Advance(at(9)));
-    assert_eq!(monotonic.watermark(now(0)), Emit::Unchanged);
+    assert_eq!(monotonic.advance(now(0)), Some(at(9)));
+    assert_eq!(monotonic.advance(now(0)), None);
     let mut bounded = PartitionClocks::new(Watermarks::bounded(micros(4)), 1, now(0));
-    assert_eq!(bounded.watermark(now(0)), Emit::Unchanged);
+    assert_eq!(bounded.advance(now(0)), None);
     read(&mut bounded, 0, now(0), &[5, 9, 7]);
-    assert_eq!(bounded.watermark(now(0)), Emit::Advance(at(5)));
+    assert_eq!(bounded.advance(now(0)), Some(at(5)));
     let mut none = PartitionClocks::new(Watermarks::none(), 1, now(0));
     read(&mut none, 0, now(0), &[5]);
-    assert_eq!(none.watermark(now(0)), Emit::Unchanged);
+    assert_eq!(none.advance(now(0)), None);
 }
 
 #[test]
@@ -54,11 +54,11 @@ fn a_partition_that_has_seen_nothing_holds_until_it_is_idle() {
     let watermarks = Watermarks::monotonic().idle_after(micros(10));
     let mut clocks = PartitionClocks::new(watermarks, 2, now(0));
     read(&mut clocks, 0, now(3), &[50]);
-    assert_eq!(clocks.watermark(now(3)), Emit::Unchanged);
+    assert_eq!(clocks.advance(now(3)), None);
     assert_eq!(clocks.holder(), Some(1));
     assert_eq!(clocks.next_idle(), Some(now(10)));
-    assert_eq!(clocks.watermark(now(9)), Emit::Unchanged);
-    assert_eq!(clocks.watermark(now(10)), Emit::Advance(at(50)));
+    assert_eq!(clocks.advance(now(9)), None);
+    assert_eq!(clocks.advance(now(10)), Some(at(50)));
     assert!(clocks.is_idle(1));
     assert_eq!(clocks.next_idle(), Some(now(13)));
 }
@@ -72,7 +72,7 @@ fn the_partition_that_holds_is_named_with_its_last_record() {
     assert_eq!(clocks.holder_since(), Some((2, now(0))), "it has had no record");
     read(&mut clocks, 2, now(9), &[60]);
     assert_eq!(clocks.holder_since(), Some((1, now(7))));
-    clocks.watermark(now(37));
+    clocks.advance(now(37));
     assert_eq!((clocks.holder_since(), clocks.idle()), (Some((2, now(9))), 2));
     clocks.done(2);
     assert_eq!((clocks.holder_since(), clocks.idle()), (None, 2));
@@ -86,28 +86,29 @@ fn a_partition_that_wakes_holds_again_and_pulls_nothing_back() {
     let mut clocks = PartitionClocks::new(watermarks, 2, now(0));
     read(&mut clocks, 0, now(0), &[10]);
     read(&mut clocks, 1, now(9), &[50]);
-    assert_eq!(clocks.watermark(now(10)), Emit::Advance(at(50)), "partition 0 is idle");
+    assert_eq!(clocks.advance(now(10)), Some(at(50)), "partition 0 is idle");
     read(&mut clocks, 0, now(11), &[20]);
     read(&mut clocks, 1, now(11), &[90]);
-    assert_eq!(clocks.watermark(now(11)), Emit::Unchanged, "20 is late, and nothing moves");
+    assert_eq!(clocks.advance(now(11)), None, "20 is late, and nothing moves");
     assert_eq!(clocks.maxima(), [at(20), at(90)]);
     read(&mut clocks, 0, now(12), &[60]);
-    assert_eq!(clocks.watermark(now(12)), Emit::Advance(at(60)));
+    assert_eq!(clocks.advance(now(12)), Some(at(60)));
 }
 
 #[test]
-fn when_all_are_idle_it_is_said_once_and_so_is_the_end_of_it() {
+fn when_all_are_idle_the_task_follows_others() {
     let watermarks = Watermarks::monotonic().idle_after(micros(10));
     let mut clocks = PartitionClocks::new(watermarks, 2, now(0));
     read(&mut clocks, 0, now(0), &[10]);
     read(&mut clocks, 1, now(0), &[50]);
-    assert_eq!(clocks.watermark(now(0)), Emit::Advance(at(10)));
-    assert_eq!(clocks.watermark(now(10)), Emit::Idle, "and no jump to 50");
-    assert_eq!(clocks.watermark(now(11)), Emit::Unchanged);
-    assert_eq!((clocks.next_idle(), clocks.holder()), (None, None));
+    assert_eq!(clocks.advance(now(0)), Some(at(10)));
+    assert_eq!((clocks.advance(now(10)), clocks.follows()), (None, true), "and no jump to 50");
+    assert_eq!((clocks.next_idle(), clocks.holder(), clocks.highest()), (None, None, at(50)));
+    clocks.follow(at(30));
+    assert_eq!(clocks.advance(now(11)), Some(at(30)));
+    clocks.follow(at(40));
     read(&mut clocks, 0, now(12), &[3]);
-    assert_eq!(clocks.watermark(now(12)), Emit::Advance(at(10)), "not idle any more");
-    assert_eq!(clocks.watermark(now(12)), Emit::Unchanged);
+    assert_eq!((clocks.advance(now(12)), clocks.follows()), (None, false));
 }
 
 #[test]
@@ -115,13 +116,13 @@ fn partitions_that_are_done_or_were_never_there_hold_nothing() {
     let mut clocks = PartitionClocks::new(Watermarks::monotonic(), 2, now(0));
     read(&mut clocks, 0, now(0), &[10]);
     clocks.done(1);
-    assert_eq!(clocks.watermark(now(0)), Emit::Advance(at(10)));
+    assert_eq!(clocks.advance(now(0)), Some(at(10)));
     clocks.done(0);
-    assert_eq!(clocks.watermark(now(0)), Emit::Idle, "the end of the stream is not its own");
+    assert_eq!(clocks.advance(now(0)), None, "the end of the stream is not its own");
     let mut empty = PartitionClocks::new(Watermarks::monotonic(), 0, now(0));
-    assert_eq!(empty.watermark(now(0)), Emit::Idle);
+    assert_eq!((empty.advance(now(0)), empty.follows()), (None, true));
     assert_eq!(empty.add(now(5)), 0);
-    assert_eq!(empty.watermark(now(5)), Emit::Advance(EventTime::MIN), "it holds again");
+    assert_eq!((empty.advance(now(5)), empty.follows()), (None, false), "it holds again");
 }
 
 #[test]
@@ -129,25 +130,28 @@ fn waiting_for_slow_readers_is_no_silence() {
     let watermarks = Watermarks::monotonic().idle_after(micros(10));
     let mut clocks = PartitionClocks::new(watermarks, 1, now(0));
     read(&mut clocks, 0, now(0), &[10]);
-    clocks.watermark(now(0));
+    clocks.advance(now(0));
     clocks.on_back_pressure(micros(50));
-    assert_eq!(clocks.watermark(now(59)), Emit::Unchanged);
-    assert_eq!(clocks.watermark(now(60)), Emit::Idle);
+    for (time, is_idle) in [(59, false), (60, true)] {
+        clocks.advance(now(time));
+        assert_eq!(clocks.is_idle(0), is_idle);
+    }
 }
 
 #[test]
 fn a_partition_whose_records_are_dropped_is_silent_unless_more_of_them_wait() {
-    for (is_busy, expected) in [(false, Emit::Idle), (true, Emit::Unchanged)] {
+    for is_busy in [false, true] {
         let watermarks = Watermarks::monotonic().idle_after(micros(10));
         let mut clocks = PartitionClocks::new(watermarks, 1, now(0));
         read(&mut clocks, 0, now(0), &[5]);
-        assert_eq!(clocks.watermark(now(0)), Emit::Advance(at(5)));
+        assert_eq!(clocks.advance(now(0)), Some(at(5)));
         read(&mut clocks, 0, now(8), &[]);
         if is_busy {
             clocks.on_busy();
         }
         read(&mut clocks, 0, now(18), &[]);
-        assert_eq!(clocks.watermark(now(18)), expected);
+        clocks.advance(now(18));
+        assert_eq!(clocks.is_idle(0), !is_busy);
     }
 }
 
@@ -161,10 +165,10 @@ fn a_partition_that_was_idle_before_a_restart_is_idle_again_soon() {
     clocks.on_caught_up();
     assert_eq!(clocks.next_idle(), Some(idle_at));
     let mut woken = clocks.clone();
-    clocks.watermark(idle_at);
+    clocks.advance(idle_at);
     assert_eq!([0, 1].map(|partition| clocks.is_idle(partition)), [true, false]);
     read(&mut woken, 0, now(1), &[6]);
-    woken.watermark(idle_at);
+    woken.advance(idle_at);
     assert!(!woken.is_idle(0), "it has had a record since");
 }
 
@@ -173,8 +177,8 @@ fn no_record_and_no_generator_ends_the_stream() {
     for watermarks in [Watermarks::monotonic(), Watermarks::custom(Tens(EventTime::MAX))] {
         let mut clocks = PartitionClocks::new(watermarks, 1, now(0));
         read(&mut clocks, 0, now(0), &[i64::MAX]);
-        assert_eq!(clocks.watermark(now(0)), Emit::Advance(LAST));
-        assert_eq!(clocks.watermark(now(0)), Emit::Unchanged);
+        assert_eq!(clocks.advance(now(0)), Some(LAST));
+        assert_eq!(clocks.advance(now(0)), None);
     }
 }
 
@@ -201,13 +205,13 @@ fn an_authors_generator_follows_each_partition() {
     read(&mut clocks, 0, now(0), &[20, 27]);
     read(&mut clocks, 1, now(0), &[30, 31]);
     let mut copy = clocks.clone();
-    assert_eq!(clocks.watermark(now(0)), Emit::Advance(at(20)));
+    assert_eq!(clocks.advance(now(0)), Some(at(20)));
     read(&mut clocks, 0, now(0), &[10]);
-    assert_eq!(clocks.watermark(now(0)), Emit::Unchanged, "a promise is not taken back");
+    assert_eq!(clocks.advance(now(0)), None, "a promise is not taken back");
     read(&mut copy, 0, now(0), &[40]);
-    assert_eq!(copy.watermark(now(0)), Emit::Advance(at(30)));
+    assert_eq!(copy.advance(now(0)), Some(at(30)));
     clocks.set_maximum(0, at(50));
-    assert_eq!(clocks.watermark(now(0)), Emit::Advance(at(30)));
+    assert_eq!(clocks.advance(now(0)), Some(at(30)));
 }
 
 proptest! {
@@ -224,7 +228,7 @@ proptest! {
         // For each partition: maximum, last activity, done. Idleness follows from these, but
         // only a batch ends it.
         let mut model = alloc::vec![(None, 0, false); partitions as usize];
-        let (mut time, mut clock, mut idle) = (0, i64::MIN, false);
+        let (mut time, mut clock) = (0, i64::MIN);
         for (partition, passed, kind, micros) in events {
             time += passed;
             if partition < partitions {
@@ -238,22 +242,17 @@ proptest! {
                     (*last, *done) = (time, false);
                 }
             }
-            let taking_part = model.iter().filter(|(_, last, done)| {
-                !done && silence.is_none_or(|silence| time - last < silence)
-            });
-            let lowest = taking_part
-                .map(|(max, ..)| max.map_or(i64::MIN, |max| max - bound as i64))
-                .min();
-            let expected = match lowest {
-                None if idle => Emit::Unchanged,
-                None => Emit::Idle,
-                Some(lowest) if lowest > clock => Emit::Advance(at(lowest)),
-                Some(_) if idle => Emit::Advance(at(clock)),
-                Some(_) => Emit::Unchanged,
+            let lowest = |silence: Option<u64>| {
+                let open = model.iter().filter(|(_, last, done)| {
+                    !done && silence.is_none_or(|silence| time - last < silence)
+                });
+                open.map(|(max, ..)| max.map_or(i64::MIN, |max| max - bound as i64)).min()
             };
-            idle = lowest.is_none();
+            // Without a target, a follower stays behind its idle partitions.
+            let lowest = lowest(silence).or_else(|| lowest(None));
+            let expected = lowest.filter(|lowest| *lowest > clock).map(at);
             clock = clock.max(lowest.unwrap_or(i64::MIN));
-            prop_assert_eq!(clocks.watermark(now(time)), expected);
+            prop_assert_eq!(clocks.advance(now(time)), expected);
             prop_assert_eq!(clocks.current(), at(clock));
         }
     }
