@@ -146,6 +146,10 @@ pub enum Fault {
     UnreadDoesNotCount,
     /// Sources wait for a task that has ended.
     EndedTaskCounts,
+    /// The watermark of a source passes an idle partition although the source has not read it.
+    PassWithoutAsking,
+    /// The clock of a task follows its fastest channel, as if the others were idle.
+    PassSilentChannels,
     /// The leader blocklists a host that fails a check although all others fail it too.
     ShunWithoutWitness,
     /// A record from the quarantine is replayed although its key is not in memory.

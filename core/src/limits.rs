@@ -164,6 +164,13 @@ pub(crate) const LEAD_STEPS_MAX: usize = 64;
 pub(crate) const PACE_INTERVAL: Duration = WATERMARK_INTERVAL;
 /// And this often if they have not.
 pub(crate) const PACE_REPEAT: Duration = Duration::from_millis(500);
+/// Together, the source tasks that others follow report a new watermark at most this often, so that
+/// the app master has time for its other work.
+pub(crate) const FOLLOWED_REPORT_EVERY: Duration = Duration::from_millis(1);
+/// But each of them may report this often, because windows wait for that.
+pub(crate) const FOLLOWED_REPORT_EVERY_MAX: Duration = Duration::from_millis(500);
+/// A source that needs this long to read a silent partition is named as the cause of a delay.
+pub(crate) const UNANSWERED_AFTER: Duration = Duration::from_secs(3);
 /// The user is warned when sources have waited this long for a partition that has nothing to read.
 pub(crate) const STALL_NOTICE_AFTER: Duration = Duration::from_secs(5);
 /// Event time that continues with the machine's clock moves in such steps, so a window closes at

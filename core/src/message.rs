@@ -409,8 +409,9 @@ pub enum Item {
     Batch(Batch),
     /// No record earlier than this follows, except late ones.
     Watermark(EventTime),
-    /// This channel does not hold any clock back until another item follows.
-    Idle,
+    /// The records so far are the first contents of a table. Only a table acts on this, and the
+    /// tasks before it pass it on.
+    Loaded,
     /// The end of an epoch.
     Barrier(Barrier),
     /// The end of the stream: nothing follows.

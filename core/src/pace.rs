@@ -16,6 +16,10 @@
 //! Nothing deadlocks. A task sends its watermark and reports it before it waits, and the task with
 //! the lowest watermark never waits. A task waits at its source and not for credit, so its barriers
 //! pass and epochs commit.
+//!
+//! The same reports serve source tasks whose partitions are all idle, also without pressure. These
+//! *follow* the others: see `app::followers`. A follower counts for alignment, but never waits, and
+//! a task whose watermark waits for its source continues to read its lowest partition.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -23,7 +27,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::id::{Attempt, TaskId};
-use crate::time::EventTime;
+use crate::time::{Duration, EventTime};
 
 /// What an executor tells its app master. Each report replaces the one before.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,9 +52,10 @@ pub(crate) struct StatePressure {
 /// How far a source task is in event time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceStanding {
-    /// None if no other task has to wait for this one: it is idle, has ended, or is endless and has
-    /// no watermarks.
+    /// None if no other task has to wait for this one: it has ended, feeds a table that is loaded,
+    /// or is endless and has no watermarks.
     pub(crate) watermark: Option<EventTime>,
+    pub(crate) clock: SourceClock,
     /// The partition with the lowest watermark; empty if there are no watermarks.
     pub(crate) partition: String,
     /// This partition has nothing to read.
@@ -63,10 +68,25 @@ pub struct SourceStanding {
     pub(crate) unsorted: Option<String>,
 }
 
+/// What followers need to know of a source task.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SourceClock {
+    /// It has none.
+    #[default]
+    NoWatermarks,
+    /// The lowest watermark of its partitions that are not idle. It may not have sent this yet.
+    Active(EventTime),
+    /// All its partitions are idle. This is the highest watermark that they have given.
+    Follows(EventTime),
+    /// The same for a task that has ended.
+    Ended(EventTime),
+}
+
 impl SourceStanding {
     /// That of a task of which nothing is known yet. It holds the watermark back downstream.
     pub(crate) const UNKNOWN: Self = Self {
         watermark: Some(EventTime::MIN),
+        clock: SourceClock::Active(EventTime::MIN),
         partition: String::new(),
         is_starved: false,
         is_waiting: false,
@@ -82,6 +102,17 @@ pub struct PaceOrder {
     pub(crate) limits: Vec<(TaskId, Attempt, LeadLimit)>,
     /// A source upstream of this executor's pressure that reads files in any order.
     pub(crate) unordered: Option<String>,
+    /// None if no source task of the executor follows another one, or is followed.
+    pub(crate) follow: Option<FollowOrder>,
+}
+
+/// What an executor does for source tasks whose partitions are all idle.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FollowOrder {
+    /// Its own such tasks, each with the watermark that it may reach.
+    pub(crate) targets: Vec<(TaskId, Attempt, EventTime)>,
+    /// The shortest time between two reports that one of its source tasks causes.
+    pub(crate) report_every: Duration,
 }
 
 /// How far a source task may be ahead of the others.

@@ -60,6 +60,7 @@ pub fn plan_job(
             partitions,
             discovers: source.is_some_and(|source| source.connector.discovers()),
             is_typed: source.is_some_and(|source| source.connector.is_typed()),
+            has_clock: processor.operators.iter().any(|name| job.model.has_clock(name)),
             state: job.states.get(&id).copied(),
         });
         if let Some(source) = source.filter(|source| source.connector.discovers()) {

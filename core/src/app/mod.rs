@@ -16,6 +16,7 @@ mod autoscale;
 mod deploy;
 mod epochs;
 mod fleet;
+mod followers;
 mod handover;
 mod job;
 pub mod master;

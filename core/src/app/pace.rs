@@ -5,6 +5,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use super::followers::follow_orders;
 use super::master::{notice, send};
 use super::tasks::DeployedTasks;
 use crate::checkpoint::plan::AppPlan;
@@ -81,17 +82,22 @@ impl SourcePacing {
     ) {
         let mut reports = core::mem::take(&mut self.reports);
         reports.retain(|_, report| keep_current(tasks, report));
-        let groups = Self::groups(plan, tasks, &reports);
+        let standings = standings(plan, tasks, &reports);
+        let groups = Self::groups(plan, &standings, &reports);
         self.warn_of_stalls(now, plan, &groups, out);
-        let orders = pace_orders(plan, tasks, &groups);
+        let mut orders = pace_orders(plan, tasks, &groups);
+        let clocks = standings.iter().map(|(task, it)| (*task, it.clock)).collect_map();
+        for (executor, follow) in follow_orders(plan, tasks, &clocks) {
+            orders.entry(executor).or_default().follow = Some(follow);
+        }
         self.reports = reports;
         self.send_orders(term, from, orders, out);
     }
 
     fn groups<'a>(
         plan: &AppPlan,
-        tasks: &DeployedTasks,
-        reports: &'a BTreeMap<ExecutorId, PaceReport>,
+        standings: &BTreeMap<TaskId, &'a SourceStanding>,
+        reports: &BTreeMap<ExecutorId, PaceReport>,
     ) -> Vec<PacedSources<'a>> {
         let mut groups: BTreeMap<ProcessorId, PacedSources<'a>> = BTreeMap::new();
         for (executor, report) in reports {
@@ -104,16 +110,10 @@ impl SourcePacing {
                 group.is_high |= pressure.is_high;
             }
         }
-        let standings = reports.values().flat_map(|report| &report.sources);
-        let standings = standings.map(|(task, _, it)| (*task, it)).collect_map();
-        let takes_part =
-            |task: &TaskId| tasks.attempts.contains_key(task) && tasks.placement.contains_key(task);
         for group in groups.values_mut() {
             let upstream = upstream(&plan.edges, group.state);
-            let sources = plan.tasks().filter(|(_, it)| it.source && upstream.contains(&it.id));
-            let sources = sources.map(|(task, _)| task).filter(takes_part);
-            let member = |task| (task, standings.get(&task).copied().unwrap_or(&UNKNOWN));
-            group.members = sources.map(member).collect();
+            let sources = standings.iter().filter(|(task, _)| upstream.contains(&task.processor));
+            group.members = sources.map(|(task, it)| (*task, *it)).collect();
             // Of two equal ones, the one without records holds event time back for longer.
             group
                 .members
@@ -125,7 +125,7 @@ impl SourcePacing {
     /// An executor whose sources read gets the watermarks of the others when it reports its own. So
     /// the number of messages does not grow with the square of the executors. High pressure is told
     /// at once: a task whose lowest partition has nothing to read has nothing new to report, and
-    /// would continue reading its other partitions.
+    /// would continue reading its other partitions. So is the target of a follower.
     fn send_orders(
         &mut self,
         term: AppTerm,
@@ -143,13 +143,15 @@ impl SourcePacing {
             let before = given.remove(&executor).unwrap_or_default();
             let mut sources = reports.get(&executor).into_iter().flat_map(|it| &it.sources);
             let waits = sources.any(|(_, _, standing)| standing.is_waiting);
-            let is_due = executor == from || urgent(&order) != urgent(&before);
+            let is_due = executor == from
+                || urgent(&order) != urgent(&before)
+                || order.follow != before.follow;
             let sends = is_due || (waits && order != before);
             if sends {
                 out.push(send(executor, Message::Pace { term, order: order.clone() }));
             }
             let last = if sends { order } else { before };
-            if !last.limits.is_empty() {
+            if !last.limits.is_empty() || last.follow.is_some() {
                 given.insert(executor, last);
             }
         }
@@ -182,6 +184,25 @@ impl SourcePacing {
             }
         }
     }
+}
+
+/// How far each source task is that runs.
+fn standings<'a>(
+    plan: &AppPlan,
+    tasks: &DeployedTasks,
+    reports: &'a BTreeMap<ExecutorId, PaceReport>,
+) -> BTreeMap<TaskId, &'a SourceStanding> {
+    let reported = reports.values().flat_map(|report| &report.sources);
+    let reported = reported.map(|(task, _, it)| (*task, it)).collect_map();
+    let sources = plan.processors.iter().filter(|processor| processor.source);
+    let sources =
+        sources.flat_map(|it| (0..it.parallelism).map(|index| TaskId { processor: it.id, index }));
+    let runs =
+        |task: &TaskId| tasks.attempts.contains_key(task) && tasks.placement.contains_key(task);
+    sources
+        .filter(runs)
+        .map(|it| (it, reported.get(&it).copied().unwrap_or(&UNKNOWN)))
+        .collect_map()
 }
 
 /// Removes the tasks of earlier attempts from a report. False if nothing is left.

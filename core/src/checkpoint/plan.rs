@@ -312,6 +312,8 @@ pub struct ProcessorPlan {
     pub discovers: bool,
     /// True for a source that decodes its input to a type of the job.
     pub is_typed: bool,
+    /// True if it has an operator whose results can depend on event time.
+    pub has_clock: bool,
     /// Which tasks get the state of earlier ones if the parallelism has changed; none if the state
     /// belongs to keys, and goes where its key groups go.
     pub state: Option<StateScope>,

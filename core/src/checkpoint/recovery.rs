@@ -424,6 +424,7 @@ mod tests {
             partitions: partitions.iter().map(ToString::to_string).collect(),
             discovers,
             is_typed: false,
+            has_clock: false,
             state: None,
         }
     }

@@ -153,6 +153,12 @@ pub(crate) fn upstream(edges: &[Edge], processor: ProcessorId) -> BTreeSet<Proce
     found
 }
 
+/// The processors that decide the event time of a processor. A table has no part in it.
+pub(crate) fn timed_upstream(edges: &[Edge], processor: ProcessorId) -> BTreeSet<ProcessorId> {
+    let edges: Vec<Edge> = edges.iter().filter(|it| it.input != TABLE_INPUT).cloned().collect();
+    upstream(&edges, processor)
+}
+
 /// How a stream chooses the task that gets a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Partitioner {

@@ -36,6 +36,17 @@ pub struct Model {
     pub nodes: Vec<ModelNode>,
 }
 
+impl Model {
+    /// True if the results of the operator with this name can depend on event time.
+    pub(crate) fn has_clock(&self, name: &str) -> bool {
+        self.nodes.iter().filter(|node| node.name == name).any(|node| match node.op {
+            ModelOp::Source | ModelOp::Arrival | ModelOp::Step(_) | ModelOp::Sink => false,
+            ModelOp::Union => node.inputs.len() == 1,
+            _ => true,
+        })
+    }
+}
+
 /// One operator.
 #[doc(hidden)]
 #[derive(Clone)]

@@ -15,7 +15,7 @@ use crate::limits::{
     PRESSURE_PARTS,
 };
 use crate::message::Message;
-use crate::pace::{LeadLimit, PaceOrder, PaceReport, StatePressure};
+use crate::pace::{LeadLimit, PaceOrder, PaceReport, SourceClock, SourceStanding, StatePressure};
 use crate::request::Place;
 use crate::time::{EventTime, Time};
 
@@ -79,8 +79,9 @@ impl<F: Faults> Executor<F> {
 
     /// Takes an order of the app master.
     pub(super) fn follow_pace(&mut self, order: PaceOrder) {
-        let PaceOrder { limits, unordered } = order;
-        let was_asked = core::mem::replace(&mut self.pacing.is_asked, !limits.is_empty());
+        let PaceOrder { limits, unordered, follow } = order;
+        let is_asked = !limits.is_empty() || follow.is_some();
+        let was_asked = core::mem::replace(&mut self.pacing.is_asked, is_asked);
         if self.pacing.is_asked && !was_asked {
             self.pacing.report_again();
         }
@@ -95,6 +96,9 @@ impl<F: Faults> Executor<F> {
                 is_high: limit.is_high || pressed.contains(&task.processor),
                 ..limit.clone()
             }));
+            let mut targets = follow.iter().flat_map(|follow| &follow.targets);
+            let target = targets.find(|(task, attempt, _)| (*task, *attempt) == key);
+            there.task.follow(follow.as_ref().map(|it| it.report_every), target.map(|it| it.2));
         }
     }
 
@@ -104,9 +108,10 @@ impl<F: Faults> Executor<F> {
         if self.stopped {
             return;
         }
-        let (mut has_news, mut taken) = (false, 0);
+        let (mut has_news, mut has_follower, mut taken) = (false, false, 0);
         for there in &mut self.tasks {
             has_news |= there.task.take_news();
+            has_follower |= there.task.follows();
             taken += there.task.bytes_in();
         }
         // State can be ten times as large as the records that it is made of.
@@ -122,8 +127,12 @@ impl<F: Faults> Executor<F> {
             }
         }
         let PressureWatch { now, look_at, is_asked, pressure, sent, .. } = &self.pacing;
-        let had_pressure = sent.as_ref().is_some_and(|(_, sent)| sent.pressure.is_some());
-        let is_wanted = *is_asked || pressure.is_some() || had_pressure;
+        // The app master keeps a report until another one takes it back.
+        let follows = |it: &SourceStanding| matches!(it.clock, SourceClock::Follows(_));
+        let was_wanted = sent.as_ref().is_some_and(|(_, sent)| {
+            sent.pressure.is_some() || sent.sources.iter().any(|(_, _, it)| follows(it))
+        });
+        let is_wanted = *is_asked || pressure.is_some() || has_follower || was_wanted;
         if has_news || (is_wanted && now >= look_at) {
             self.report_pressure(is_wanted, fx);
         }

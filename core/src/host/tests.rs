@@ -306,6 +306,7 @@ fn an_app_ends_if_an_executor_has_more_files_than_its_orders_can_name() {
         partitions: Vec::new(),
         discovers: false,
         is_typed: false,
+        has_clock: false,
         state: None,
     });
     let mut app = AppProcess::<NoFaults>::new(config(plan));

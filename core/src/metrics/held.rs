@@ -5,7 +5,7 @@
 //! window that gives nothing to the cause leads over the graph to one partition. The same is true
 //! for joins and `.in_order`, which have results for each time.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -13,11 +13,12 @@ use core::fmt;
 
 use super::TaskFigures;
 use crate::api::source::{
-    FOLLOWS_CLOCK, IDLE_PARTITIONS, SILENT_SINCE, UNSORTED_PARTITIONS, WAITS_FOR_END,
+    FOLLOWS_CLOCK, IDLE_PARTITIONS, SILENT_SINCE, UNANSWERED_SINCE, UNSORTED_PARTITIONS,
+    WAITS_FOR_END,
 };
 use crate::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
-use crate::dag::graph::upstream;
-use crate::dag::{Edge, TABLE_INPUT};
+use crate::dag::Edge;
+use crate::dag::graph::timed_upstream;
 use crate::id::{ProcessorId, TaskId};
 use crate::time::{Duration, EventTime, WallTime};
 
@@ -29,6 +30,8 @@ const SECOND: Duration = Duration::from_secs(1);
 pub enum HeldBy {
     /// The source has no watermarks: event time waits for its end.
     NoWatermarks,
+    /// The source has not found out what a silent partition holds, or whether there are new ones.
+    Unanswered,
     /// The partition has not had a record of this time.
     Partition,
     /// The source has the time of the machine's clock.
@@ -59,8 +62,8 @@ pub struct HeldWindow {
     pub source: String,
     /// Its partition with the lowest event time; none if all are idle or have no watermarks.
     pub partition: Option<String>,
-    /// When the last record of the partition came, in whole seconds; none if no record helps, but
-    /// only its end.
+    /// When the last record of the partition came, or the request without an answer, in whole
+    /// seconds; none if no record helps, but only its end.
     pub since: Option<WallTime>,
 }
 
@@ -69,7 +72,7 @@ impl HeldWindow {
     /// come for as long that could close it.
     #[must_use]
     pub fn is_overdue(&self, wall: WallTime, span: Duration) -> bool {
-        let is_silent = matches!(self.by, HeldBy::Partition | HeldBy::Idle);
+        let is_silent = matches!(self.by, HeldBy::Unanswered | HeldBy::Partition | HeldBy::Idle);
         let since = self.since.map_or(self.end.0, |since| since.0.max(self.end.0));
         is_silent && WallTime(since) + span <= wall
     }
@@ -104,6 +107,19 @@ impl fmt::Display for HeldWindow {
                 "the end of {source}, which has no watermarks: call .timed(...) or \
                  .watermarks(...) after that source, too"
             ),
+            HeldBy::Unanswered => {
+                match &self.partition {
+                    Some(partition) => write!(f, "the records of the idle partition {partition}")?,
+                    None => write!(f, "a list of the files or partitions")?,
+                }
+                write!(
+                    f,
+                    " of {source}, which the source has asked for at {}: {result_comes} when it \
+                     has read them. The job's warnings name a server that does not answer, or a \
+                     file that cannot be read",
+                    self.since.unwrap_or_default()
+                )
+            }
             HeldBy::Partition => {
                 let partition = self.partition.as_deref().unwrap_or_default();
                 let Some(since) = self.since else {
@@ -135,12 +151,6 @@ impl fmt::Display for HeldWindow {
     }
 }
 
-/// The processors that decide the event time of a processor. A table has no part in it.
-fn timed_upstream(edges: &[Edge], processor: ProcessorId) -> BTreeSet<ProcessorId> {
-    let edges: Vec<Edge> = edges.iter().filter(|it| it.input != TABLE_INPUT).cloned().collect();
-    upstream(&edges, processor)
-}
-
 /// The open windows of an app: for each processor the one that ends first. `tasks` are those that
 /// run.
 #[must_use]
@@ -163,10 +173,11 @@ pub fn held_windows(edges: &[Edge], tasks: &BTreeMap<TaskId, TaskFigures>) -> Ve
         // The end is only known to the second. A source without credit has more to send.
         let has_read = source.watermark >= end + SECOND || source.credit_bytes == Some(0);
         let by = match rank(source).0 {
-            HeldBy::Partition | HeldBy::Clock | HeldBy::Idle if has_read => HeldBy::Processing,
+            HeldBy::NoWatermarks => HeldBy::NoWatermarks,
+            _ if has_read => HeldBy::Processing,
             by => by,
         };
-        let silent = figure(source, SILENT_SINCE);
+        let silent = figure(source, UNANSWERED_SINCE).or_else(|| figure(source, SILENT_SINCE));
         let since = silent.filter(|_| figure(source, WAITS_FOR_END).is_none());
         let of = &tasks[&task];
         let same_window = tasks.iter().filter(|(id, it)| {
@@ -181,7 +192,7 @@ pub fn held_windows(edges: &[Edge], tasks: &BTreeMap<TaskId, TaskFigures>) -> Ve
             keys: keys.reduce(u64::saturating_add),
             by,
             source: source.uid.clone(),
-            partition: silent.map(|(partition, _)| String::from(partition)),
+            partition: silent.map(|(it, _)| String::from(it)).filter(|it| !it.is_empty()),
             since: since.map(|(_, since)| moment(since)),
         })
     });
@@ -205,6 +216,9 @@ pub fn late_from_sorted<'a>(
 /// How a source holds event time back, the event time that it has reached, and since when it is
 /// silent. Of several sources, the one with the lowest rank keeps the window open.
 fn rank(source: &TaskFigures) -> (HeldBy, EventTime, u64) {
+    if let Some((_, since)) = figure(source, UNANSWERED_SINCE) {
+        return (HeldBy::Unanswered, source.watermark, since);
+    }
     let (by, since) = match figure(source, SILENT_SINCE) {
         Some((_, since)) => (HeldBy::Partition, since),
         None if source.follows_clock() => (HeldBy::Clock, 0),
@@ -319,6 +333,23 @@ mod tests {
         (expected.by, expected.source) = (HeldBy::Idle, "views".to_string());
         (expected.partition, expected.since) = (None, None);
         assert_eq!(held_windows(&edges(), &tasks), [expected]);
+    }
+
+    #[test]
+    fn a_window_waits_for_a_source_without_an_answer_although_others_have_records() {
+        for (partition, expected) in [
+            ("views#0", "for the records of the idle partition views#0 of views, which the source"),
+            ("", "for a list of the files or partitions of views, which the source has asked for"),
+        ] {
+            let views = figures("views", 50, &[(UNANSWERED_SINCE, partition, 900)]);
+            let tasks = BTreeMap::from([
+                (task(0, 0), source("clicks", 990, "clicks#0", 990)),
+                (task(1, 0), TaskFigures { is_source: true, ..views }),
+                (task(3, 0), figures("minutes", 50, &[(WINDOW_END, "", 60)])),
+            ]);
+            let text = held_windows(&edges(), &tasks)[0].to_string();
+            assert!(text.contains(expected) && text.contains("1970-01-01T00:15:00Z"), "{text}");
+        }
     }
 
     #[test]

@@ -28,7 +28,13 @@ pub(super) struct InputGate {
 impl InputGate {
     /// Replaces the channels by these, each with its port.
     pub(super) fn connect(&mut self, channels: Vec<(ChannelId, u32)>) {
-        let input = |(id, port)| InputQueue { id, port, queue: VecDeque::new(), records: 0 };
+        let input = |(id, port)| InputQueue {
+            id,
+            port,
+            queue: VecDeque::new(),
+            records: 0,
+            is_loaded: false,
+        };
         self.channels = channels.into_iter().map(input).collect();
         (self.queued, self.served) = (QueuedTotals::default(), 0);
     }
@@ -100,6 +106,8 @@ pub(crate) struct InputQueue {
     pub(crate) queue: VecDeque<Item>,
     /// Records since the last barrier.
     records: u64,
+    /// True after [`Item::Loaded`] or the end.
+    pub(super) is_loaded: bool,
 }
 
 impl InputQueue {

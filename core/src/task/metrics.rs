@@ -36,7 +36,7 @@ impl<F: Faults> Task<F> {
             let value = u64::try_from(steps.busy.as_micros()).unwrap_or(u64::MAX);
             figures.push(ConnectorFigure { name: BUSY.into(), of: String::new(), value });
         }
-        if self.logic.outputs().is_idle() {
+        if self.logic.outputs().is_loaded() || self.follows() {
             figures.push(ConnectorFigure { name: IDLE.into(), of: String::new(), value: 1 });
         }
         figures.extend(self.lsm_metrics());

@@ -133,9 +133,8 @@ pub struct Task<F: Faults = NoFaults> {
     has_read_on: bool,
     waits_until: Option<Time>,
     pace: SourcePace,
-    idle_sent: bool,
-    /// True if it has to say that it is idle, after the output of the logic was emitted.
-    forward_idle: bool,
+    /// True once an input has sent [`Item::Loaded`].
+    feeds_table: bool,
     latency: Latency,
     /// How long there was no room for its output, and since when there is none.
     blocked: Stopwatch,
@@ -220,7 +219,7 @@ impl<F: Faults> Task<F> {
                 forgets_questions: F::has(Fault::ForgetQuestions),
                 spoilt: Fault::OF_RESTORED
                     .into_iter()
-                    .chain([Fault::UnreadDoesNotCount])
+                    .chain([Fault::UnreadDoesNotCount, Fault::PassWithoutAsking])
                     .find(|fault| F::has(*fault)),
             },
             restored: epoch,
@@ -231,8 +230,7 @@ impl<F: Faults> Task<F> {
             has_read_on: false,
             waits_until: None,
             pace: SourcePace::default(),
-            idle_sent: false,
-            forward_idle: false,
+            feeds_table: false,
             latency: Latency::default(),
             blocked: Stopwatch::default(),
             starved: Stopwatch::default(),
@@ -410,21 +408,7 @@ impl<F: Faults> Task<F> {
             let at = self.logic.reached(at);
             self.logic.outputs().watermark(at);
         }
-        // An operator that waits for an epoch still has results to give, and their watermark.
-        let is_idle = self.forward_idle && !self.logic.is_held_back();
-        self.forward_idle &= !is_idle;
-        if is_idle && self.clock.all_idle() && !self.idle_sent {
-            self.idle_sent = true;
-            self.logic.outputs().idle();
-        }
-    }
-
-    /// Input has arrived: a task that had told its readers that it is idle sends its clock again.
-    fn mark_active(&mut self) {
-        self.logic.outputs().mark_active();
-        if core::mem::take(&mut self.idle_sent) {
-            self.forward = Some(self.logic.reached(self.clock.current()));
-        }
+        self.forward_loaded();
     }
 
     /// Calls the logic with a guard. After a panic, the current record is quarantined.
@@ -518,11 +502,7 @@ impl<F: Faults> Task<F> {
             };
             let (clock, is_watermark) = (self.clock.current(), matches!(item, Item::Watermark(_)));
             self.take_item(input, item, world)?;
-            if self.clock.current() > clock {
-                // What is due now comes before the records of the batch that has moved the clock.
-                return Ok(StepOutcome::Busy);
-            }
-            if !is_watermark || self.forward.is_some() {
+            if !is_watermark || self.forward.is_some() || self.clock.current() > clock {
                 break;
             }
         }
@@ -578,23 +558,22 @@ impl<F: Faults> Task<F> {
             Item::Batch(batch) => {
                 // It had finished, and a new version of the job gives it more to read.
                 self.finished_before = false;
-                let advanced = self.clock.active(input);
-                self.mark_active();
-                self.advance_clock(advanced, world)?;
                 self.gate.count_batch(input, &batch);
                 let port = self.gate.channels[input].port;
                 self.work = Some(Work { batch, cursor: 0, port, channel: input as u32 });
                 Ok(())
             }
             Item::Watermark(at) => {
-                let advanced = self.clock.observe(input, at);
-                self.mark_active();
+                let mut advanced = self.clock.observe(input, at);
+                if F::has(Fault::PassSilentChannels) && at < EventTime::MAX {
+                    let all = 0..self.gate.channels.len();
+                    advanced = advanced.max(all.filter_map(|it| self.clock.observe(it, at)).max());
+                }
                 self.advance_clock(advanced, world)
             }
-            Item::Idle => {
-                let advanced = self.clock.idle(input);
-                self.forward_idle = true;
-                self.advance_clock(advanced, world)
+            Item::Loaded => {
+                (self.gate.channels[input].is_loaded, self.feeds_table) = (true, true);
+                Ok(())
             }
             Item::Barrier(barrier) => {
                 self.gate.channels[input].check_record_count(&self.info.uid, barrier)?;
@@ -606,9 +585,8 @@ impl<F: Faults> Task<F> {
                 // Output that the advance of the clock causes comes before the barrier. So the
                 // alignment waits until this output was emitted.
                 self.alignment.end_input(input);
-                let advanced = self.clock.ended(input);
-                // The inputs that are left may all be idle.
-                self.forward_idle = true;
+                self.gate.channels[input].is_loaded = true;
+                let advanced = self.clock.observe(input, EventTime::MAX);
                 self.advance_clock(advanced, world)
             }
         }
@@ -619,7 +597,7 @@ impl<F: Faults> Task<F> {
         to: Option<EventTime>,
         world: &mut World<'_>,
     ) -> Result<(), TaskError> {
-        let to = to.filter(|at| *at != EventTime::MAX);
+        let to = to.filter(|at| *at != EventTime::MAX || self.ends_time_before_input());
         if let Some(at) = to.and_then(|at| self.logic.advance_to(at)) {
             self.call_logic(world, |logic, _, cx| logic.on_watermark(at, cx))?;
             self.forward = Some(at);

@@ -3,8 +3,9 @@
 use super::{RunState, StepOutcome, Task, World};
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::PollResult;
-use crate::limits::{PACE_INTERVAL, STATE_BYTES_PER_RECORD};
-use crate::pace::{LeadLimit, SourceStanding};
+use crate::limits::{PACE_INTERVAL, PACE_REPEAT, STATE_BYTES_PER_RECORD};
+use crate::pace::{LeadLimit, SourceClock, SourceStanding};
+use crate::time::{Duration, EventTime, Time};
 
 /// What a source task keeps for that.
 #[derive(Debug, Default)]
@@ -15,6 +16,12 @@ pub(super) struct SourcePace {
     /// The logic does not have this limit yet.
     is_new: bool,
     has_news: bool,
+    /// The shortest time between two reports of its clock; none if no task follows it.
+    report_every: Option<Duration>,
+    /// Its clock in the last report, and when the next one may follow.
+    reported: SourceClock,
+    report_at: Time,
+    target: Option<EventTime>,
 }
 
 impl<F: Faults> Task<F> {
@@ -43,14 +50,38 @@ impl<F: Faults> Task<F> {
         None
     }
 
-    /// Under pressure, the executor has to wake up even if its sources have nothing to read: other
-    /// tasks may wait for its next report.
+    /// The executor has to wake up even if its sources have nothing to read: other tasks may wait
+    /// for its next report, and an app master may have missed the last one.
     pub(super) fn with_pace_deadline(&self, turn: StepOutcome) -> StepOutcome {
-        match turn {
-            StepOutcome::Waits(Some(until)) if self.pace.limit.is_some() => {
-                StepOutcome::Waits(Some(until.min(self.now + PACE_INTERVAL)))
-            }
-            turn => turn,
+        let StepOutcome::Waits(Some(until)) = turn else { return turn };
+        let report_at = self.pace.report_at;
+        let due = [
+            self.pace.limit.is_some().then(|| self.now + PACE_INTERVAL),
+            self.follows().then(|| self.now + PACE_REPEAT),
+            (report_at > self.now && self.has_unreported_clock()).then_some(report_at),
+        ];
+        StepOutcome::Waits(Some(due.into_iter().flatten().fold(until, Time::min)))
+    }
+
+    /// True for a source that has no active partition, and so follows other tasks.
+    pub(crate) fn follows(&self) -> bool {
+        self.is_source
+            && self.phase == RunState::Running
+            && matches!(self.logic.source_clock(), SourceClock::Follows(_))
+    }
+
+    fn has_unreported_clock(&self) -> bool {
+        let has_followed = matches!(self.pace.reported, SourceClock::Follows(_));
+        (self.pace.report_every.is_some() || has_followed || self.follows())
+            && self.logic.source_clock() != self.pace.reported
+    }
+
+    /// Takes the parts of a [`FollowOrder`](crate::pace::FollowOrder) that are about this source.
+    pub(crate) fn follow(&mut self, report_every: Option<Duration>, target: Option<EventTime>) {
+        self.pace.report_every = report_every;
+        if let Some(at) = target.filter(|_| target != self.pace.target) {
+            (self.pace.target, self.waits_until) = (target, None);
+            self.logic.follow(at);
         }
     }
 
@@ -76,7 +107,12 @@ impl<F: Faults> Task<F> {
     /// True if the app master should hear at once how far this source is.
     pub(crate) fn take_news(&mut self) -> bool {
         let has_read = self.pace.limit.is_some() && self.logic.take_news();
-        core::mem::take(&mut self.pace.has_news) || has_read
+        let has_moved = self.now >= self.pace.report_at && self.has_unreported_clock();
+        if has_moved {
+            self.pace.reported = self.logic.source_clock();
+            self.pace.report_at = self.now + self.pace.report_every.unwrap_or_default();
+        }
+        core::mem::take(&mut self.pace.has_news) || has_read || has_moved
     }
 
     /// How far this source is in event time.
@@ -89,6 +125,7 @@ impl<F: Faults> Task<F> {
                 let watermark = F::has(Fault::EndedTaskCounts).then_some(last);
                 SourceStanding {
                     watermark,
+                    clock: SourceClock::Ended(self.logic.highest_watermark()),
                     unsorted: self.logic.standing().unsorted,
                     ..SourceStanding::UNKNOWN
                 }

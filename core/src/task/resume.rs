@@ -6,6 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{RunState, Task};
+use crate::clock::InputClock;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::{Logic, TaskInfo};
@@ -107,14 +108,13 @@ impl<F: Faults> Task<F> {
     }
 
     /// From now on, the task reads these channels. Their senders may be other tasks than before, so
-    /// each has to say again how far its event time is, and that it is idle or has ended. A sender
+    /// each has to say again how far its event time is, and whether it has ended. A sender
     /// may have got a slower partition. So the clock begins again, as that of a restored task does,
     /// and the readers of this task do not hear its earlier watermark.
     fn read_from(&mut self, inputs: Vec<(ChannelId, u32)>) {
-        self.clock = self.clock.begun_again(inputs.len());
+        self.clock = InputClock::new(inputs.len());
         self.gate.connect(inputs);
         self.alignment.restart(self.gate.channels.len());
-        (self.idle_sent, self.forward_idle) = (false, false);
         self.logic.outputs().forget_clock();
     }
 }

@@ -13,6 +13,7 @@ use crate::dag::TABLE_INPUT;
 use crate::fault::{Fault, Faults};
 use crate::id::{Attempt, Epoch};
 use crate::message::Item;
+use crate::time::EventTime;
 
 impl<F: Faults> Task<F> {
     /// A step of a task whose copy is not complete yet; none for any other task.
@@ -35,13 +36,32 @@ impl<F: Faults> Task<F> {
         } else if let Some(table) = self.logic.table() {
             table.status().is_complete = true;
             // No other input has been read, so this cannot move the clock.
-            self.clock.idle(input);
+            self.clock.observe(input, EventTime::MAX);
         }
         Ok(Some(StepOutcome::Busy))
     }
 
-    /// Takes an item if it changes the table, and returns any other one. The table's input stays
-    /// idle, so it never holds event time back.
+    /// Says that a table is loaded when all inputs have said so, and their results are sent.
+    pub(super) fn forward_loaded(&mut self) {
+        if self.feeds_table
+            && !self.logic.outputs().is_loaded()
+            && !self.logic.is_held_back()
+            && self.gate.channels.iter().all(|input| input.is_loaded)
+        {
+            self.logic.outputs().loaded();
+        }
+    }
+
+    /// True if no record can come any more, but the changes of a table can, here or in a task
+    /// before this one. Event time then ends, or it would stand still for as long as the table
+    /// changes. Only timers that read the table wait for its end.
+    pub(super) fn ends_time_before_input(&mut self) -> bool {
+        let has_timers = self.logic.waits_for_clock() || self.logic.next_timer().is_some();
+        !self.alignment.all_ended() && !(has_timers && self.logic.table().is_some())
+    }
+
+    /// Takes an item if it changes the table, and returns any other one. The table's input never
+    /// holds event time back.
     pub(super) fn take_change(
         &mut self,
         input: usize,
@@ -54,6 +74,10 @@ impl<F: Faults> Task<F> {
         let mut batch = match item {
             Item::Batch(batch) => batch,
             Item::Watermark(_) => return Ok(None),
+            Item::Loaded => {
+                self.gate.channels[input].is_loaded = true;
+                return Ok(Some(Item::Watermark(EventTime::MAX)));
+            }
             other => return Ok(Some(other)),
         };
         if F::has(Fault::BroadcastUnordered) {

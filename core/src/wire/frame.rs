@@ -54,8 +54,8 @@ pub enum FrameKind {
     Batch = 1,
     /// A watermark.
     Watermark = 2,
-    /// The sender does not hold any clock back for now.
-    Idle = 3,
+    /// The first contents of a table are complete.
+    Loaded = 3,
     /// The end of an epoch.
     Barrier = 4,
     /// The end of the stream.
@@ -67,7 +67,7 @@ impl FrameKind {
         Some(match byte {
             1 => Self::Batch,
             2 => Self::Watermark,
-            3 => Self::Idle,
+            3 => Self::Loaded,
             4 => Self::Barrier,
             5 => Self::End,
             _ => return None,
@@ -84,7 +84,7 @@ impl fmt::Display for FrameKind {
         f.write_str(match self {
             Self::Batch => "batch",
             Self::Watermark => "watermark",
-            Self::Idle => "idle",
+            Self::Loaded => "loaded",
             Self::Barrier => "barrier",
             Self::End => "end",
         })

@@ -93,7 +93,7 @@ pub(crate) fn header_of(
     let (kind, epoch) = match item {
         Item::Batch(_) => (FrameKind::Batch, epoch),
         Item::Watermark(_) => (FrameKind::Watermark, epoch),
-        Item::Idle => (FrameKind::Idle, epoch),
+        Item::Loaded => (FrameKind::Loaded, epoch),
         Item::Barrier(barrier) => (FrameKind::Barrier, barrier.start.epoch),
         Item::End => (FrameKind::End, epoch),
     };
@@ -111,7 +111,7 @@ pub(crate) fn short_payload(item: &Item) -> ArrayVec<u8, CONTROL_BYTES_MAX> {
     match item {
         Item::Watermark(watermark) => payload.extend(watermark.0.to_le_bytes()),
         Item::Barrier(barrier) => payload.extend(barrier_bytes(barrier)),
-        Item::Batch(_) | Item::Idle | Item::End => {}
+        Item::Batch(_) | Item::Loaded | Item::End => {}
     }
     payload
 }
@@ -132,7 +132,7 @@ pub fn item_of(header: &FrameHeader, payload: &[u8], buffer: Vec<u8>) -> Result<
     let item = match kind {
         FrameKind::Batch => return batch_of(header, payload, buffer).map(Item::Batch),
         FrameKind::Watermark => Item::Watermark(EventTime::decode(&mut rest).map_err(malformed)?),
-        FrameKind::Idle => Item::Idle,
+        FrameKind::Loaded => Item::Loaded,
         FrameKind::Barrier => Item::Barrier(barrier_of(&mut rest).map_err(malformed)?),
         FrameKind::End => Item::End,
     };
@@ -220,7 +220,7 @@ mod tests {
                 Item::Batch(batch)
             }),
             any::<i64>().prop_map(|at| Item::Watermark(EventTime(at))),
-            Just(Item::Idle),
+            Just(Item::Loaded),
             epochs.prop_map(|(epoch, base, stop, (records, born))| {
                 let start = EpochStart { epoch: Epoch(epoch), base: base.map(Epoch), stop };
                 Item::Barrier(Barrier { start, records, born: WallTime(born) })
@@ -246,7 +246,7 @@ mod tests {
         let item = |header: FrameHeader, payload: &[u8]| {
             item_of(&header, payload, Vec::new()).expect_err("refused")
         };
-        let kinds = [FrameKind::Watermark, FrameKind::Idle, FrameKind::Barrier, FrameKind::End];
+        let kinds = [FrameKind::Watermark, FrameKind::Loaded, FrameKind::Barrier, FrameKind::End];
         for kind in kinds {
             assert_eq!(item(header(kind), &[1; 27]), ItemError::Payload { kind });
             let counted = FrameHeader { count: 2, ..header(kind) };
@@ -288,7 +288,7 @@ mod tests {
         #[test]
         fn no_payload_makes_it_panic(
             kind in prop::sample::select(alloc::vec![
-                FrameKind::Batch, FrameKind::Watermark, FrameKind::Idle, FrameKind::Barrier,
+                FrameKind::Batch, FrameKind::Watermark, FrameKind::Loaded, FrameKind::Barrier,
             ]),
             count in 0..30_u32,
             payload in prop::collection::vec(any::<u8>(), 0..64),

@@ -52,7 +52,7 @@ fn plane() -> Plane {
 enum Piece {
     Records(u8),
     Watermark(u8),
-    Idle,
+    Loaded,
 }
 
 /// What comes over a channel: its epochs, of which the last has no barrier but the end.
@@ -62,7 +62,7 @@ fn scripts() -> impl Strategy<Value = Vec<Script>> {
     let piece = prop_oneof![
         4 => (1..5_u8).prop_map(Piece::Records),
         2 => (0..10_u8).prop_map(Piece::Watermark),
-        1 => Just(Piece::Idle),
+        1 => Just(Piece::Loaded),
     ];
     vec(vec(vec(piece, 0..4), 1..5), 1..5)
 }
@@ -92,7 +92,7 @@ fn written(scripts: &[Script]) -> (Vec<Vec<Fed>>, Vec<Vec<Vec<u64>>>) {
                         clock += i64::from(*ahead);
                         of_channel.push(Fed::Item(Item::Watermark(EventTime(clock))));
                     }
-                    Piece::Idle => of_channel.push(Fed::Item(Item::Idle)),
+                    Piece::Loaded => of_channel.push(Fed::Item(Item::Loaded)),
                 }
             }
             epochs.push(of_epoch);
@@ -289,26 +289,14 @@ fn a_wrong_count_fails_the_task_loudly() {
 }
 
 #[test]
-fn a_task_is_idle_if_its_inputs_are_idle_or_have_ended() {
-    let ends: [fn(&mut Rig); 2] = [
-        |rig| {
-            rig.item(0, Item::Idle);
-            rig.settle();
-            rig.item(1, Item::End);
-        },
-        |rig| {
-            rig.item(1, Item::End);
-            rig.settle();
-            rig.item(0, Item::Idle);
-        },
-    ];
-    for end in ends {
+fn a_task_says_that_a_table_is_loaded_when_all_its_inputs_have_said_so_or_have_ended() {
+    for items in [[Item::Loaded, Item::End], [Item::End, Item::Loaded]] {
         let mut rig = plane().task("tag", 2);
-        rig.watermark(0, 5);
-        rig.watermark(1, 7);
-        end(&mut rig);
-        rig.settle();
-        let marks: Vec<_> = rig.out.iter().map(|(_, item)| item.clone()).collect();
-        assert_eq!(marks.last(), Some(&Item::Idle), "{marks:?}");
+        for (channel, item) in (0..).zip(items) {
+            assert!(rig.out.is_empty(), "{:?}", rig.out);
+            rig.item(channel, item);
+            rig.settle();
+        }
+        assert!(matches!(rig.out.as_slice(), [(_, Item::Loaded)]), "{:?}", rig.out);
     }
 }

@@ -6,7 +6,6 @@ use gear_core::api::Either;
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, AsOf, JobError, Settings, Within};
 use gear_core::flow::operators::join::interval::Partners;
-use gear_core::message::Item;
 use gear_core::time::{Duration, hours};
 use proptest::prelude::*;
 
@@ -184,23 +183,6 @@ fn deletions_in_a_join_without_a_table_are_refused() {
     let joined = left.join(right, Within::of(hours(1))).with_deletions(|_| true);
     joined.inner("rate").sink("out", drain());
     assert_eq!(app.finish().err(), Some(vec![JobError::DeletionsWithoutTable("rate".into())]));
-}
-
-#[test]
-fn a_right_record_that_moves_the_clock_is_no_partner_of_earlier_left_ones() {
-    let mut rig = plane(as_of(None), 1).task("w", 2);
-    rig.watermark(0, 100);
-    rig.watermark(1, 5);
-    rig.batch::<Both>(1, &[(20, Either::Left((1, 1)))]);
-    rig.settle();
-    for channel in 0..2 {
-        rig.item(channel, Item::Idle);
-        rig.settle();
-    }
-    // The first channel wakes, and the clock goes from 5 to 100 with this batch.
-    rig.batch::<Both>(0, &[(50, Either::Right((1, 2)))]);
-    rig.end();
-    assert_eq!(take(&mut [rig]).0, [(20, Some(1), None)]);
 }
 
 #[test]

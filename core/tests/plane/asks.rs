@@ -422,13 +422,13 @@ fn a_known_answer_shows_whether_a_silent_service_works() {
     assert_eq!(refused(&mut rig, 1), 25);
 }
 
-/// The watermarks and signs of idleness that the task has sent since the last call.
+/// The watermarks and the `Item::Loaded` that the task has sent since the last call.
 fn clocks(rig: &mut Rig) -> Vec<String> {
     let mut clocks = Vec::new();
     rig.out.retain(|(_, item)| {
         match item {
             Item::Watermark(at) => clocks.push(at.0.to_string()),
-            Item::Idle => clocks.push("idle".to_owned()),
+            Item::Loaded => clocks.push("loaded".to_owned()),
             _ => return true,
         }
         false
@@ -450,12 +450,12 @@ fn no_answer_makes_its_record_late() {
     assert!(matches!(rig.out.first(), Some((_, Item::Batch(_)))), "the record comes first");
     assert_eq!(clocks(&mut rig), ["15"]);
     rig.watermark(0, 30);
-    rig.item(0, Item::Idle);
+    rig.item(0, Item::Loaded);
     rig.settle();
     reply(&mut rig, 0);
     assert_eq!(clocks(&mut rig), [""; 0]);
     reply(&mut rig, 0);
-    assert_eq!(clocks(&mut rig), ["30", "idle"]);
+    assert_eq!(clocks(&mut rig), ["30", "loaded"]);
 }
 
 #[test]

@@ -247,22 +247,22 @@ fn a_record_that_may_have_had_a_partner_is_not_given_without_one() {
 }
 
 #[test]
-fn a_task_is_idle_only_after_the_results_that_wait_for_an_epoch() {
+fn a_table_is_loaded_only_after_the_results_that_wait_for_an_epoch() {
     let mut rig = windows().task("w", 1);
     rig.batch::<u64>(0, &[(7, 1)]);
     rig.watermark(0, 12);
-    rig.item(0, Item::Idle);
+    rig.item(0, Item::Loaded);
     rig.settle();
     let of_clock = |rig: &Rig| -> Vec<Item> {
         let items = rig.out.iter().map(|(_, item)| item);
-        items.filter(|item| matches!(item, Item::Watermark(_) | Item::Idle)).cloned().collect()
+        items.filter(|item| matches!(item, Item::Watermark(_) | Item::Loaded)).cloned().collect()
     };
     assert_eq!(of_clock(&rig), [], "its readers wait for the window");
     rig.barrier(0, 1, None);
     rig.settle();
     rig.committed(1);
     assert_eq!(starts(&mut rig), [0]);
-    assert_eq!(of_clock(&rig), [Item::Watermark(EventTime(12)), Item::Idle]);
+    assert_eq!(of_clock(&rig), [Item::Watermark(EventTime(12)), Item::Loaded]);
 }
 
 #[test]
@@ -469,5 +469,5 @@ fn a_source_that_waits_for_an_epoch_is_not_silent() {
         rig.now = rig.now + Duration::from_millis(5);
         rig.settle();
     }
-    assert!(rig.out.iter().all(|(_, item)| *item != Item::Idle), "the file has more");
+    assert!(!rig.is_idle(), "the file has more");
 }

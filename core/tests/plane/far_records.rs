@@ -3,7 +3,7 @@
 use gear_core::api::DeadLetter;
 use gear_core::api::files::Files;
 use gear_core::api::source::{
-    Advance, IDLE, IDLE_PARTITIONS, Probed, SILENT_SINCE, Samples, Source, SourceConnector,
+    Advance, IDLE_PARTITIONS, Probed, SILENT_SINCE, Samples, Source, SourceConnector,
     SourceContext, TimeOrder,
 };
 use gear_core::clock::Watermarks;
@@ -294,8 +294,7 @@ fn a_task_whose_partitions_are_all_idle_says_so() {
     for (second, expected) in [(0, false), (40, true)] {
         rig.now = Time::ZERO + seconds(second);
         rig.settle();
-        let figures = rig.task.connector_figures();
-        assert_eq!(figures.iter().any(|it| it.name == IDLE), expected, "{figures:?}");
+        assert_eq!(rig.is_idle(), expected);
     }
 }
 
@@ -311,8 +310,7 @@ fn nothing_waits_for_a_source_that_only_gets_records_far_ahead() {
             rig.now = rig.now + hours(1);
             rig.settle();
         }
-        let last = rig.out.last().map(|(_, item)| item.clone());
-        assert_eq!(last, Some(Item::Idle), "its last batch has woken its readers");
+        assert!(rig.is_idle());
         assert_eq!(rig.records::<i64>(0).len(), passed);
     }
 }
@@ -330,7 +328,7 @@ fn a_partition_is_idle_if_a_filter_drops_all_its_records_before_the_watermarks()
     for is_idle in [false, true] {
         rig.now = rig.now + Duration::from_millis(1_200);
         rig.settle();
-        assert_eq!(rig.out.iter().any(|(_, item)| *item == Item::Idle), is_idle);
+        assert_eq!(rig.is_idle(), is_idle);
     }
 }
 
@@ -344,7 +342,7 @@ fn an_epoch_makes_no_partition_idle_that_has_more_to_read() {
     // Its readers were slow, or others had their turns.
     rig.now = rig.now + hours(1);
     epoch(&mut rig, 1);
-    assert!(!rig.out.iter().any(|(_, item)| *item == Item::Idle));
+    assert!(!rig.is_idle());
     assert_eq!(watermark(&rig), Some(19_999));
 }
 

@@ -1,18 +1,17 @@
 //! Event time that continues with the machine's clock.
 
 use gear_core::clock::Watermarks;
-use gear_core::dsl::{Stream, Tumbling};
-use gear_core::flow::operators::window::Window;
 use gear_core::limits::IDLE_AGAIN_AFTER;
-use gear_core::message::Item;
 use gear_core::time::{Duration, minutes, seconds};
 
 use crate::far_records::{BEGIN, epoch, read, watermark};
-use crate::rig::{Plane, Rig, drain};
+use crate::rig::Rig;
 
 /// Lets time pass for a task and its machine.
 fn pass(rig: &mut Rig, span: Duration) {
     (rig.now, rig.wall) = (rig.now + span, rig.wall + span);
+    rig.settle();
+    // The source answers in its next turn whether it has found records.
     rig.settle();
 }
 
@@ -47,11 +46,9 @@ fn event_time_goes_on_after_the_silence_that_the_author_names() {
     assert_eq!(watermark(&rig), Some(197));
     rig.out.clear();
     pass(&mut rig, seconds(5));
-    assert!(matches!(rig.out.as_slice(), [(_, Item::Idle)]), "{:?}", rig.out);
+    assert!(rig.is_idle() && rig.out.is_empty(), "{:?}", rig.out);
     pass(&mut rig, seconds(10));
     assert_eq!(watermark(&rig), Some(207));
-    let (_, last) = rig.out.last().expect("it was sent just now");
-    assert_eq!(*last, Item::Idle, "other inputs do not wait for this one");
 }
 
 #[test]
@@ -83,27 +80,6 @@ fn a_partition_that_was_idle_before_a_restart_is_idle_again_soon() {
         let again = epoch(&mut read(&times(200), watermarks(), Some(snapshot)), 3);
         let mut rig = read(&times(200), watermarks(), Some(&again));
         pass(&mut rig, IDLE_AGAIN_AFTER);
-        assert_eq!(rig.out.iter().any(|(_, item)| *item == Item::Idle), is_idle);
+        assert_eq!(rig.is_idle(), is_idle);
     }
-}
-
-#[test]
-fn an_input_that_is_silent_does_not_pass_one_that_is_behind() {
-    let plane = Plane::of(true, |events: Stream<u64>| {
-        let windows = Tumbling::of(Duration::from_micros(10));
-        events.key_by(|event| *event).window(windows).count("w").sink("out", drain());
-    });
-    let mut rig = plane.task("w", 2);
-    let goes_on = |rig: &mut Rig, at| {
-        rig.watermark(0, at);
-        rig.item(0, Item::Idle);
-        rig.settle();
-        rig.records::<(u64, Window, u64)>(0).len()
-    };
-    rig.batch::<u64>(1, &[(5, 7)]);
-    rig.watermark(1, 6);
-    assert_eq!(goes_on(&mut rig, 50), 0, "another record of the window may come");
-    rig.item(1, Item::Idle);
-    rig.settle();
-    assert_eq!(goes_on(&mut rig, 60), 1);
 }

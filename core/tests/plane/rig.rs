@@ -388,6 +388,11 @@ impl Rig {
         self.item(channel, Item::Batch(batch));
     }
 
+    /// True for a source whose partitions are all idle.
+    pub(crate) fn is_idle(&mut self) -> bool {
+        self.task.connector_figures().iter().any(|it| it.name == gear_core::api::source::IDLE)
+    }
+
     pub(crate) fn watermark(&mut self, channel: u32, at: i64) {
         self.item(channel, Item::Watermark(EventTime(at)));
     }

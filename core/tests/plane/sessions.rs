@@ -6,9 +6,7 @@ use std::collections::BTreeMap;
 use gear_core::api::{Malformed, Record};
 use gear_core::dsl::{Records, Session, Stream, Tumbling};
 use gear_core::flow::operators::window::Window;
-use gear_core::limits::RECORDS_PER_SLICE;
-use gear_core::message::Item;
-use gear_core::time::{Duration, EventTime};
+use gear_core::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -502,27 +500,6 @@ fn a_count_window_whose_result_cannot_be_written_waits_for_another_record() {
     rig.end();
     assert_eq!(numbers(&mut rig), [[6, 8]]);
     assert_eq!(rig.all_quarantined().len(), 1);
-}
-
-#[test]
-fn a_panic_repeats_no_session_that_ended_within_the_same_batch() {
-    let mut rig = plane(10, 1_000, false).task("w", 2);
-    rig.batch::<Event>(0, &[(0, (1, 1))]);
-    let items = [(0, Item::Watermark(EventTime(100))), (1, Item::Watermark(EventTime(5)))];
-    for (channel, item) in items.into_iter().chain([(0, Item::Idle), (1, Item::Idle)]) {
-        rig.item(channel, item);
-        rig.settle();
-    }
-    // The first channel wakes, and the clock goes from 5 to 100 with this batch.
-    let mut records: Vec<(i64, Event)> = vec![(500, (1, 2)), (501, (1, 3))];
-    records.extend((0..RECORDS_PER_SLICE as u32).map(|number| (500, (2, number))));
-    records.push((502, (1, REFUSED)));
-    rig.batch(0, &records);
-    rig.end();
-    assert_eq!(rig.failed, None);
-    let (mut sessions, _) = take(&mut [rig], 10);
-    sessions.retain(|session| session.0 == 1);
-    assert_eq!(sessions, [(1, 0, 0, vec![1]), (1, 500, 501, vec![2, 3])]);
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn a_source_without_records_takes_turns_only_for_its_deadlines() {
     let mut rig = start();
     let turns = rig.turns_in(millis(999));
     assert!(turns < 10, "{turns} turns");
-    assert!(rig.out.iter().any(|(_, item)| *item == Item::Idle), "one of them is for this");
+    assert!(rig.is_idle(), "one of them is for this");
     assert!(!has_sent(&rig));
     rig.now = BEGIN;
     assert!(reads(&mut rig));

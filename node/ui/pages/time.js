@@ -23,6 +23,7 @@ const HELD = {
   partition: "a later record of ",
   idle: "a later record of any partition of ",
   processing: "records that are being processed, of ",
+  answer: "an answer of the server of ",
   clock: "the clock of ",
   no_watermarks: "the end of ",
 };

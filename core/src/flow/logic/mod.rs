@@ -23,7 +23,7 @@ use crate::flow::outputs::observer::Observation;
 use crate::flow::state::pages::Paging;
 use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter};
 use crate::id::{Attempt, Epoch, TaskId, Token};
-use crate::pace::{LeadLimit, SourceStanding};
+use crate::pace::{LeadLimit, SourceClock, SourceStanding};
 use crate::request::IoError;
 use crate::tail::TailRecord;
 use crate::time::{Duration, EventTime, Time, WallTime};
@@ -184,7 +184,7 @@ pub trait Logic: Send {
     }
 
     /// True if the operators hold back the watermark, because they wait as in [`Self::advance_to`].
-    /// Then the task is not idle.
+    /// Then results of the records so far are still to come.
     fn is_held_back(&self) -> bool {
         false
     }
@@ -255,6 +255,19 @@ pub trait Logic: Send {
     fn standing(&mut self) -> SourceStanding {
         SourceStanding::default()
     }
+
+    /// What the tasks that follow a source need to know of it.
+    fn source_clock(&self) -> SourceClock {
+        SourceClock::NoWatermarks
+    }
+
+    /// The highest watermark that the records of a source have given.
+    fn highest_watermark(&mut self) -> EventTime {
+        EventTime::MIN
+    }
+
+    /// How far the watermark of a source may go while it follows other tasks.
+    fn follow(&mut self, _target: EventTime) {}
 
     /// True, once, if other sources may wait for what [`Self::standing`] says now.
     fn take_news(&mut self) -> bool {
@@ -450,7 +463,7 @@ pub struct Assignment {
     /// A seeded bug of an operator that asks a service: it does not ask again.
     pub forgets_questions: bool,
     /// A seeded bug that spoils what the operator has restored: one of `Fault::OF_RESTORED`.
-    /// For a source, it is [`Fault::UnreadDoesNotCount`].
+    /// For a source, it is [`Fault::UnreadDoesNotCount`] or [`Fault::PassWithoutAsking`].
     pub spoilt: Option<Fault>,
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct TableLogic<K: Key, V: Owned> {
     outputs: Outputs,
     /// How far the restored rows have been sent; none after the last one.
     unsent: Option<Cursor>,
-    /// False while the readers wait for the first contents, which the sources are still reading.
+    /// True if the readers need not wait until the sources have read the first contents.
     is_complete: bool,
 }
 
@@ -75,10 +75,9 @@ impl<K: Key + Owned, V: Owned> Logic for TableLogic<K, V> {
                 None => self.unsent = None,
             }
         }
-        // The task says that it is idle when all of its sources have said so.
-        self.is_complete |= self.outputs.is_idle();
-        if self.is_complete && !self.outputs.is_idle() {
-            self.outputs.idle();
+        // The task passes it on when all of its sources have said that they are loaded.
+        if self.is_complete {
+            self.outputs.loaded();
         }
         Ok(true)
     }

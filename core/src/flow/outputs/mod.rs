@@ -84,10 +84,8 @@ pub struct Outputs {
     pub(crate) layouts: Layouts,
     counts: CombinedCounts,
     watermark: Option<EventTime>,
-    /// The readers have been told not to wait for the watermark of this task.
-    idle: bool,
-    /// New input has come since then.
-    stirs: bool,
+    /// The readers have got [`Item::Loaded`].
+    is_loaded: bool,
     /// There are new readers, who know nothing of the clock.
     repeats: bool,
     sent: u64,
@@ -420,17 +418,6 @@ impl Outputs {
             self.judge_delay(slot, self.now);
         }
         self.ready.push_back((slot, Item::Batch(batch)));
-        if self.idle && !self.stirs {
-            // A timer or a replay has emitted it. The batch alone would say that there is new
-            // input, and its reader would wait for a watermark that does not come.
-            self.ready.push_back((slot, Item::Idle));
-        }
-    }
-
-    /// There is new input, so a watermark will follow if the readers think that this task is idle.
-    #[inline]
-    pub(crate) const fn mark_active(&mut self) {
-        self.stirs = true;
     }
 
     /// True if something waits to be taken.
@@ -474,17 +461,12 @@ impl Outputs {
         }
     }
 
-    /// Sends a watermark after what was emitted, if it is later than the one before, or if the
-    /// readers have been told not to wait for this task.
+    /// Sends a watermark after what was emitted, if it is later than the one before.
     pub fn watermark(&mut self, at: EventTime) {
-        let at = self.watermark.map_or(at, |sent| at.max(sent));
-        let was_idle = core::mem::take(&mut self.idle);
-        self.stirs = false;
-        if !was_idle && self.watermark == Some(at) {
-            return;
+        if self.watermark < Some(at) {
+            self.watermark = Some(at);
+            self.everywhere(&Item::Watermark(at));
         }
-        self.watermark = Some(at);
-        self.everywhere(&Item::Watermark(at));
     }
 
     /// The last watermark that was sent.
@@ -493,16 +475,16 @@ impl Outputs {
         self.watermark.unwrap_or(EventTime::MIN)
     }
 
-    /// True if the readers do not wait for the watermark of this task.
-    #[must_use]
-    pub const fn is_idle(&self) -> bool {
-        self.idle && !self.stirs
+    /// True after [`Self::loaded`].
+    pub(crate) const fn is_loaded(&self) -> bool {
+        self.is_loaded
     }
 
-    /// Tells the readers not to wait for the watermark of this task.
-    pub fn idle(&mut self) {
-        (self.idle, self.stirs) = (true, false);
-        self.everywhere(&Item::Idle);
+    /// Tells the readers, once, that they have got the first contents of a table.
+    pub(crate) fn loaded(&mut self) {
+        if !core::mem::replace(&mut self.is_loaded, true) {
+            self.everywhere(&Item::Loaded);
+        }
     }
 
     /// Sends the barrier after what was emitted; `born` is when a source began it.

@@ -22,12 +22,12 @@ impl Outputs {
         self.repeats = true;
     }
 
-    /// The readers have to wait for this task, until it sends a watermark or says that it is idle.
+    /// The readers have to wait for this task, until it sends a watermark.
     pub(crate) const fn forget_clock(&mut self) {
-        (self.watermark, self.idle) = (None, false);
+        self.watermark = None;
     }
 
-    /// Tells new readers how far event time is, or that they must not wait for this task.
+    /// Tells new readers how far event time is, and whether a table is loaded.
     pub(crate) fn repeat_clock(&mut self) {
         if !core::mem::take(&mut self.repeats) {
             return;
@@ -35,8 +35,8 @@ impl Outputs {
         if let Some(at) = self.watermark {
             self.everywhere(&Item::Watermark(at));
         }
-        if self.idle {
-            self.everywhere(&Item::Idle);
+        if self.is_loaded {
+            self.everywhere(&Item::Loaded);
         }
     }
 }
@@ -71,7 +71,7 @@ mod tests {
     fn new_readers_learn_the_clock_once() {
         let mut two = outputs(2);
         two.watermark(EventTime(5));
-        two.idle();
+        two.loaded();
         sent(&mut two);
         two.repeat_clock();
         assert_eq!(sent(&mut two), [], "its readers know it");
@@ -80,7 +80,7 @@ mod tests {
         two.repeat_clock();
         two.repeat_clock();
         let clock = (0..3).map(|to| (to, Item::Watermark(EventTime(5))));
-        let clock: Vec<_> = clock.chain((0..3).map(|to| (to, Item::Idle))).collect();
+        let clock: Vec<_> = clock.chain((0..3).map(|to| (to, Item::Loaded))).collect();
         assert_eq!(sent(&mut two), clock);
     }
 

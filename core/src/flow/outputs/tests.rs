@@ -75,26 +75,6 @@ fn batches_that_are_passed_on_whole_keep_their_order_and_short_ones_are_joined()
 }
 
 #[test]
-fn what_an_idle_task_emits_by_itself_does_not_end_its_idleness() {
-    let mut outputs = outputs();
-    let items = |outputs: &mut Outputs| {
-        outputs.begin_record();
-        outputs.push::<Ref<str>>(0, 0, Meta { at: EventTime(1), partition: 0 }, &"a");
-        outputs.flush();
-        let items = core::iter::from_fn(|| outputs.take_ready()).map(|(_, item)| item);
-        items.filter(|item| !matches!(item, Item::Batch(_))).collect::<Vec<_>>()
-    };
-    outputs.watermark(EventTime(5));
-    assert_eq!(items(&mut outputs), [Item::Watermark(EventTime(5))]);
-    outputs.idle();
-    assert_eq!(items(&mut outputs), [Item::Idle, Item::Idle], "once more behind the batch");
-    outputs.mark_active();
-    assert_eq!(items(&mut outputs), []);
-    outputs.watermark(EventTime(5));
-    assert_eq!(items(&mut outputs), [Item::Watermark(EventTime(5))]);
-}
-
-#[test]
 fn many_readers_get_smaller_batches() {
     let full = |readers: u32| {
         let channel = |to| ChannelId { edge: 0, from: 0, to };

@@ -410,7 +410,7 @@ fn mark(item: &Item) -> u64 {
         Item::Batch(batch) => u64::from(batch.bytes().first().copied().unwrap_or(0)),
         Item::Watermark(at) => at.0 as u64,
         Item::Barrier(barrier) => barrier.start.epoch.0 << 32 | barrier.records,
-        Item::Idle | Item::End => 0,
+        Item::Loaded | Item::End => 0,
     }
 }
 

@@ -298,7 +298,7 @@ fn what_a_peer_may_not_say_is_refused_by_name() {
 #[test]
 fn credit_for_nothing_is_refused() {
     let mut link = opened();
-    let item = Item::Idle;
+    let item = Item::Loaded;
     let attempt = Attempt(1);
     link.send(Time::ZERO, Message::Item { channel: CHANNEL, attempt, item });
     let most = (CHANNEL_WINDOW_BYTES_MAX - CHANNEL_WINDOW_BYTES) as u64;
@@ -314,14 +314,14 @@ fn credit_for_nothing_is_refused() {
     assert_eq!(link.received(Time::ZERO, &credit(2, 1)), Err(refused));
     let refused = LinkError::Credit { channel: CHANNEL, bytes: u64::MAX };
     let mut link = opened();
-    link.send(Time::ZERO, Message::Item { channel: CHANNEL, attempt, item: Item::Idle });
+    link.send(Time::ZERO, Message::Item { channel: CHANNEL, attempt, item: Item::Loaded });
     assert_eq!(link.received(Time::ZERO, &credit(1, u64::MAX)), Err(refused));
 }
 
 #[test]
 fn what_is_missing_ends_the_link() {
     let mut frames = Vec::new();
-    let header = header_of(CHANNEL, Attempt(1), 2, Epoch(0), &Item::Idle);
+    let header = header_of(CHANNEL, Attempt(1), 2, Epoch(0), &Item::Loaded);
     encode(&header, &[], &mut frames).expect("short");
     let mut link = opened();
     let gap = LinkError::Gap { channel: CHANNEL, attempt: Attempt(1), expected: 1, found: 2 };

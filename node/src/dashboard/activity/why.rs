@@ -41,8 +41,8 @@ pub(crate) struct OpenWindow {
     /// How many keys have a value in it; null for sessions.
     pub keys: Option<u64>,
     /// What it waits for: a later record of the `partition`, or of any if all are `idle`; the
-    /// `processing` of records that were read; the `clock` of the machine; or the end of a source
-    /// that has `no_watermarks`.
+    /// `processing` of records that were read; an `answer` of the source's server; the `clock` of
+    /// the machine; or the end of a source that has `no_watermarks`.
     pub held_by: String,
     /// The source that holds event time back.
     pub source: String,
@@ -57,6 +57,7 @@ impl From<&HeldWindow> for OpenWindow {
     fn from(of: &HeldWindow) -> Self {
         let held_by = match of.by {
             HeldBy::NoWatermarks => "no_watermarks",
+            HeldBy::Unanswered => "answer",
             HeldBy::Partition => "partition",
             HeldBy::Clock => "clock",
             HeldBy::Idle => "idle",

@@ -57,7 +57,7 @@ impl Channels {
                         }
                     }
                     Item::End => seen.ended = true,
-                    Item::Idle | Item::Barrier(_) => {}
+                    Item::Loaded | Item::Barrier(_) => {}
                 }
             }
             Message::Credit { channel, bytes, .. } => {
@@ -111,6 +111,6 @@ mod tests {
     fn nothing_follows_the_end() {
         let mut channels = Channels::default();
         channels.observe(1, &item(Item::End)).unwrap();
-        assert!(channels.observe(1, &item(Item::Idle)).is_err());
+        assert!(channels.observe(1, &item(Item::Loaded)).is_err());
     }
 }

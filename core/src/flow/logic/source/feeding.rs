@@ -1,14 +1,17 @@
 //! A source whose records become the rows of a table.
 //!
-//! It says that it is idle whenever it has read all that is there. That is how the table's task
-//! learns that the first contents are complete. If readers wait for these, the source also begins
-//! no epoch before that: the barrier would block the table's channel at each reader, until the
-//! barrier behind the waiting records has come, which it never would.
+//! It sends [`Item::Loaded`](crate::message::Item::Loaded) when it has read all that was there at
+//! its start. That is how the table's task learns that the first contents are complete. If readers
+//! wait for these, the source also begins no epoch before that: the barrier would block the table's
+//! channel at each reader, until the barrier behind the waiting records has come, which it never
+//! would.
+
+use alloc::vec::Vec;
 
 use super::SourceLogic;
+use super::watermark::SourceAnswers;
 use crate::api::source::Source;
 use crate::flow::chain::push::Push;
-use crate::time::Time;
 
 /// What a source has to do with a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,15 +22,38 @@ pub(super) enum TableFeeding {
     Changes,
 }
 
+/// The partitions that a source has yet to read before it says that its table is loaded.
+#[derive(Debug)]
+pub(super) struct TableLoad {
+    /// Those whose ends it has been asked for.
+    asked: Vec<u32>,
+    /// Those that it has opened or found since.
+    pub(super) unasked: Vec<u32>,
+}
+
+impl TableLoad {
+    pub(super) const fn of(partitions: Vec<u32>) -> Self {
+        Self { asked: Vec::new(), unasked: partitions }
+    }
+}
+
 impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
-    /// The source has no record now, and wants to be asked again at `until`.
-    pub(super) fn tell_table(&mut self, until: Time, now: Time) {
-        if self.feeding == TableFeeding::Nothing || until <= now || !self.source.is_caught_up() {
-            return;
+    /// Tells the table if its first contents are complete. False while they are not.
+    pub(super) fn load_table(&mut self) -> bool {
+        let Some(load) = &mut self.table_load else { return true };
+        let answers = SourceAnswers::new(&self.source, &self.partitions, self.has_rested);
+        while load.asked.pop_if(|partition| answers.is_read_through(*partition)).is_some() {}
+        if !load.asked.is_empty() {
+            return false;
         }
-        self.feeding = TableFeeding::Changes;
-        if !self.next.outputs().is_idle() {
-            self.next.outputs().idle();
+        if !load.unasked.is_empty() {
+            load.asked = core::mem::take(&mut load.unasked);
+            self.source.ask_for_ends(&load.asked);
+            (self.has_rested, self.has_asked) = (false, true);
+            return false;
         }
+        (self.table_load, self.feeding) = (None, TableFeeding::Changes);
+        self.next.outputs().loaded();
+        true
     }
 }

@@ -3,6 +3,7 @@
 mod feeding;
 mod lead;
 mod pacer;
+mod pacing;
 mod places;
 mod positions;
 mod probes;
@@ -31,11 +32,11 @@ use crate::flow::state::saved::OperatorState;
 use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter, SourceState};
 use crate::id::Epoch;
 use crate::limits::{PACE_REPEAT, RECORDS_PER_SLICE, SLICES_PER_TURN};
-use crate::pace::{LeadLimit, SourceStanding};
+use crate::pace::{LeadLimit, SourceClock, SourceStanding};
 use crate::stand_in::{AnyReader, SourceOrStandIn};
 use crate::time::{Duration, EventTime, Time, WallTime};
 
-use feeding::TableFeeding;
+use feeding::{TableFeeding, TableLoad};
 use pacer::ReadPacer;
 use places::RecordLocator;
 pub(crate) use positions::change_as_given;
@@ -61,7 +62,12 @@ pub(crate) struct SourceLogic<S, P> {
     wall_at_zero: WallTime,
     /// When the task last ran.
     ran_at: Time,
-    idle: bool,
+    /// What followers know of it, as of its last watermark.
+    clock: SourceClock,
+    /// The source has had no record ready since it was last asked for the ends of partitions.
+    has_rested: bool,
+    /// The source has not had a turn since it was asked.
+    has_asked: bool,
     /// When the last time slice was, if the source had more to read then, and how long the pause
     /// after it has to be to count. The partitions were not silent in this pause.
     busy: Option<(Time, Duration)>,
@@ -80,6 +86,8 @@ pub(crate) struct SourceLogic<S, P> {
     /// Takes the place of the pacer's order if the records are the changes of a table.
     sequence: Option<SequenceCheck>,
     feeding: TableFeeding,
+    /// None unless the source has yet to say that its table is loaded.
+    table_load: Option<TableLoad>,
     has_started: bool,
     /// The first partition that has not been read to its end since the start; `None` once all have.
     first_behind: Option<u32>,
@@ -109,6 +117,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             (Some(clocks), TimeOrder::Indexed) => clocks.trust_statistics(),
             _ => {}
         }
+        let clock = next.clocks().map_or(SourceClock::NoWatermarks, |it| standing::clock_of(it));
         let discovers = stand_in.is_none() && connector.discovers();
         let rewinds = stand_in.is_some() || connector.rewinds();
         Self {
@@ -126,7 +135,9 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             watermark_records: 0,
             wall_at_zero: WallTime(0),
             ran_at: Time::ZERO,
-            idle: false,
+            clock,
+            has_rested: false,
+            has_asked: false,
             busy: None,
             discovers,
             rewinds,
@@ -137,6 +148,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             pacer: ReadPacer::new(connector.time_order(), follows_records),
             sequence: None,
             feeding: TableFeeding::Nothing,
+            table_load: None,
             has_started: false,
             first_behind: Some(0),
             is_first_copy: false,
@@ -203,11 +215,10 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         Ok(None)
     }
 
-    /// A partition has records, so neither it nor the task is idle.
+    /// A partition has records, so it is not idle.
     #[inline(always)]
     fn mark_active(next: &mut P, pacer: &mut ReadPacer, partition: u32, now: Time) {
         pacer.touch(partition);
-        next.outputs().mark_active();
         if let Some(clocks) = next.clocks() {
             clocks.on_batch(partition, now);
         }
@@ -304,16 +315,13 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                 self.busy = Some((cx.now, Duration::ZERO));
                 return Ok(PollResult::Wait(cx.now + PACE_REPEAT));
             }
+            self.has_asked = false;
             if let Some(sequence) = &mut self.sequence {
                 sequence.tell(&self.partitions, &mut self.source);
             }
             match self.slice(cx)? {
                 None => {}
-                Some(PollResult::Wait(until)) => {
-                    let polled = self.rest(until, cx.now);
-                    self.tell_table(until, cx.now);
-                    return Ok(polled);
-                }
+                Some(PollResult::Wait(until)) => return Ok(self.rest(until, cx.now)),
                 Some(polled) => return Ok(polled),
             }
             // A full batch is sent at once: its reader processes it while the next one fills.
@@ -328,46 +336,6 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         Ok(PollResult::More)
     }
 
-    /// Tells the source which partitions to read in the next slice. False if it has to wait.
-    #[inline(never)]
-    fn keep_pace(&mut self, now: Time) -> bool {
-        let is_due = self.note_slice() | self.leave_finished(now);
-        let reads =
-            self.pacer.decide(now, |order| self.sequence.is_none() && self.source.set_order(order));
-        // The others must know how far a task is that waits for them.
-        if is_due || !reads {
-            if let Some(clocks) = self.next.clocks() {
-                clocks.on_busy();
-            }
-            let before = self.next.outputs().clock();
-            self.watermark(now, true);
-            self.pacer.has_news |= self.next.outputs().clock() != before;
-        }
-        reads
-    }
-
-    /// Makes the lowest partition idle if nothing has been written to it for that long. True if it
-    /// has done so.
-    fn leave_finished(&mut self, now: Time) -> bool {
-        let lowest = self.pacer.lowest().filter(|_| self.pacer.is_limited());
-        let found = lowest.and_then(|lowest| Some((lowest, self.source.silent_since(lowest)?)));
-        let (Some((lowest, since)), Some(clocks)) = (found, self.next.clocks()) else {
-            return false;
-        };
-        let wall = self.wall_at_zero.0.saturating_add(micros(now));
-        let is_idle = clocks.on_silence(lowest, EventTime(wall).since(EventTime(since.0)));
-        if is_idle {
-            self.pacer.refresh(clocks);
-        }
-        is_idle
-    }
-
-    /// Tells the pacer what the last slice has read. True if a watermark is due because of that.
-    fn note_slice(&mut self) -> bool {
-        let sent = if self.pacer.is_limited() { self.next.outputs().emitted() } else { 0 };
-        self.next.clocks().is_some_and(|clocks| self.pacer.note(clocks, sent))
-    }
-
     /// The source has no record now, and wants to be asked again at `until`.
     fn rest(&mut self, until: Time, now: Time) -> PollResult {
         self.probes.end_listing();
@@ -380,11 +348,12 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             let mut rest = first..self.partitions.len() as u32;
             self.first_behind = rest.find(|partition| self.source.is_unread(*partition));
         }
+        self.has_rested |= !is_busy;
         self.note_slice();
         let reads_others = self.pacer.end_turn(!is_busy);
         let Some(clocks) = self.next.clocks() else {
             self.watermark(now, true);
-            return PollResult::Wait(until);
+            return PollResult::Wait(if self.has_asked { now } else { until });
         };
         let has_read_all = !is_busy && self.pacer.waits_since().is_none();
         if is_busy {
@@ -404,7 +373,8 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         self.leave_finished(now);
         self.watermark(now, true);
         // If the lowest partition has become idle, another one may be read now.
-        if reads_others || (self.pacer.waits_since().is_some() && self.pacer.lowest() != lowest) {
+        let has_other = self.pacer.waits_since().is_some() && self.pacer.lowest() != lowest;
+        if reads_others || has_other || self.has_asked {
             return PollResult::Wait(now);
         }
         let due = self.next.clocks().into_iter().flat_map(|clocks| {
@@ -527,6 +497,18 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
 
     fn standing(&mut self) -> SourceStanding {
         self.own_standing()
+    }
+
+    fn source_clock(&self) -> SourceClock {
+        self.clock
+    }
+
+    fn highest_watermark(&mut self) -> EventTime {
+        self.next.clocks().map_or(EventTime::MIN, |clocks| clocks.highest())
+    }
+
+    fn follow(&mut self, target: EventTime) {
+        self.next.clocks().into_iter().for_each(|clocks| clocks.follow(target));
     }
 
     fn take_news(&mut self) -> bool {

@@ -5,14 +5,28 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::pacer::PauseMode;
+use super::watermark::SourceAnswers;
 use super::{SourceLogic, micros};
 use crate::api::source::{
     ConnectorFigure, FOLLOWS_CLOCK, IDLE_PARTITIONS, PAUSED_PARTITIONS, SILENT_SINCE, Source,
-    UNSORTED_PARTITIONS, WAITS_FOR_END, WAITS_SINCE,
+    UNANSWERED_SINCE, UNSORTED_PARTITIONS, WAITS_FOR_END, WAITS_SINCE, is_real_partition,
 };
+use crate::clock::PartitionClocks;
 use crate::flow::chain::push::Push;
-use crate::pace::SourceStanding;
+use crate::limits::UNANSWERED_AFTER;
+use crate::pace::{SourceClock, SourceStanding};
 use crate::time::{EventTime, Time};
+
+/// What followers need to know of these clocks.
+pub(super) fn clock_of(clocks: &PartitionClocks) -> SourceClock {
+    if clocks.follows() {
+        SourceClock::Follows(clocks.highest())
+    } else if clocks.has_watermarks() {
+        SourceClock::Active(clocks.candidate().unwrap_or(EventTime::MIN))
+    } else {
+        SourceClock::NoWatermarks
+    }
+}
 
 impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
     fn partition_name(&self, partition: u32) -> String {
@@ -20,23 +34,27 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
     }
 
     pub(super) fn own_standing(&mut self) -> SourceStanding {
-        let (is_idle, sent) = (self.next.outputs().is_idle(), self.next.outputs().clock());
-        let is_starved = self.pacer.is_starved();
+        let (is_loaded, sent) = (self.next.outputs().is_loaded(), self.next.outputs().clock());
+        let (clock, follows) = (self.clock, matches!(self.clock, SourceClock::Follows(_)));
+        let is_starved = self.pacer.is_starved() && !follows;
         let Some(clocks) = self.next.clocks().filter(|clocks| clocks.has_watermarks()) else {
             // Event time waits for the end of a table. An endless source never gets there.
-            let is_table = self.is_bounded && self.rewinds && !is_idle;
+            let is_table = self.is_bounded && self.rewinds && !is_loaded && !follows;
             return SourceStanding {
                 watermark: is_table.then_some(EventTime::MIN),
+                clock,
                 is_starved,
                 ..SourceStanding::UNKNOWN
             };
         };
         let never_waits = clocks.follows_records() && self.pacer.patience == PauseMode::Never;
         let lowest = if self.pacer.is_active() { self.pacer.lowest() } else { clocks.holder() };
-        // Without a partition that takes part, only the machine's clock moves the watermark.
-        let counts = !is_idle && (lowest.is_some() || !clocks.follows_records());
+        // Without a partition that takes part, other tasks or the machine's clock move the
+        // watermark, or the task is about to end.
+        let counts = !is_loaded && (lowest.is_some() || follows || !clocks.follows_records());
         SourceStanding {
             watermark: counts.then_some(sent),
+            clock,
             partition: lowest.map(|lowest| self.partition_name(lowest)).unwrap_or_default(),
             is_starved,
             is_waiting: self.pacer.waits_since().is_some(),
@@ -56,6 +74,8 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         };
         let figure = |name: &str, of, value| ConnectorFigure { name: name.into(), of, value };
         let (idle, holder) = (clocks.idle() as u64, clocks.holder_since());
+        let answers = SourceAnswers::new(&self.source, &self.partitions, self.has_rested);
+        let unanswered = clocks.unanswered(&|partition| answers.is_read_through(partition));
         let should_be_sorted = self.pacer.is_sorted() && !clocks.assumes_unsorted();
         let waits_for_end = holder.is_some_and(|(partition, _)| {
             clocks.is_unsorted(partition) && !self.rewinds && self.source.is_read_once(partition)
@@ -71,6 +91,14 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             // A partition that the source has not reached yet is not silent.
             let since = if self.source.is_unread(partition) { self.ran_at } else { since };
             figures.push(figure(SILENT_SINCE, self.partition_name(partition), self.second(since)));
+        }
+        if let Some((partition, since)) = unanswered
+            && self.ran_at.since(since) >= UNANSWERED_AFTER
+        {
+            let name = self.partition_name(partition);
+            // The name of the partition that stands for later files means nothing to people.
+            let name = if is_real_partition(&name) { name } else { String::new() };
+            figures.push(figure(UNANSWERED_SINCE, name, self.second(since)));
         }
         figures.push(figure(IDLE_PARTITIONS, String::new(), idle));
         if should_be_sorted {

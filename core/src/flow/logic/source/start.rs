@@ -4,10 +4,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::SourceLogic;
-use super::feeding::TableFeeding;
+use super::feeding::{TableFeeding, TableLoad};
 use super::pacer::PauseMode;
 use super::positions::{PositionTimes, take_times};
-use crate::api::source::{ARRIVALS, Partition, Source, SourceContext};
+use crate::api::source::{ARRIVALS, Partition, Source, SourceContext, is_real_partition};
 use crate::fault::Fault;
 use crate::flow::chain::push::Push;
 use crate::flow::logic::at_most_once::take_claim;
@@ -30,6 +30,9 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             }
             if assignment.spoilt == Some(Fault::UnreadDoesNotCount) {
                 clocks.ignore_unread();
+            }
+            if assignment.spoilt == Some(Fault::PassWithoutAsking) {
+                clocks.ignore_answers();
             }
         }
         for (number, partition) in assignment.partitions.iter().enumerate() {
@@ -54,6 +57,10 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                         clocks.set_unsorted(opened);
                     }
                 }
+                let name = &partition.name;
+                if self.discovers && !is_real_partition(name) && name != ARRIVALS {
+                    clocks.set_later(opened);
+                }
                 if partition.done {
                     clocks.done(opened);
                 }
@@ -76,6 +83,10 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             }
             // Partitions that have not been probed yet hold the other sources back, too.
             self.pacer.refresh(clocks);
+        }
+        if self.feeding != TableFeeding::Nothing {
+            self.table_load = Some(TableLoad::of((0..partitions.len() as u32).collect()));
+            self.load_table();
         }
         if self.pacer.patience != PauseMode::Never {
             let mut numbers = 0..partitions.len() as u32;
@@ -109,6 +120,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
                 self.probes.note_new_file();
             }
         }
+        self.table_load.iter_mut().for_each(|load| load.unasked.push(number));
         self.sequence.iter_mut().for_each(|sequence| sequence.is_stale = true);
         self.pacer.touch(number);
         self.next.outputs().name_partition(number as usize, name);

@@ -1,13 +1,36 @@
-//! When a source task sends its watermark, and says that it is idle.
+//! When a source task sends its watermark, and asks its source about silent partitions.
 
-use super::SourceLogic;
-use crate::api::source::Source;
-use crate::clock::Emit;
+use alloc::string::String;
+
+use super::{SourceLogic, standing};
+use crate::api::source::{Source, is_real_partition};
 use crate::flow::chain::push::Push;
 use crate::limits::{
     RECORDS_PER_READER, WATERMARK_INTERVAL, WATERMARK_INTERVAL_MAX, WATERMARK_READERS_MAX,
 };
 use crate::time::{Duration, Time};
+
+/// What a source says after [`Source::ask_for_ends`].
+pub(super) struct SourceAnswers<'a, S> {
+    source: &'a S,
+    partitions: &'a [String],
+    has_rested: bool,
+}
+
+impl<'a, S: Source> SourceAnswers<'a, S> {
+    pub(super) const fn new(source: &'a S, partitions: &'a [String], has_rested: bool) -> Self {
+        Self { source, partitions, has_rested }
+    }
+
+    /// [`Source::is_read_through`], or what the engine assumes if the source does not know.
+    pub(super) fn is_read_through(&self, partition: u32) -> bool {
+        self.source.is_read_through(partition).unwrap_or_else(|| {
+            let is_read = self.has_rested && self.source.is_caught_up();
+            !is_real_partition(&self.partitions[partition as usize])
+                || (is_read && !self.source.is_unread(partition))
+        })
+    }
+}
 
 impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
     /// Sends the stream's watermark if it has advanced and the last one is old enough.
@@ -19,6 +42,8 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         }
         self.watermark_at = now;
         self.watermark_records = self.records;
+        // The source has one request at a time.
+        let may_ask = self.load_table();
         let Some(clocks) = self.next.clocks() else { return };
         if !force {
             clocks.on_busy();
@@ -29,30 +54,26 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         }
         clocks.settle(now, false);
         clocks.keep_unread(now, |partition| self.source.is_unread(partition));
-        // The end of the stream follows. An idle source would let other inputs advance the clock
-        // downstream, and the results of windows that are still open there would come late.
+        let answers = SourceAnswers::new(&self.source, &self.partitions, self.has_rested);
+        let mut advanced = clocks.watermark(now, &|it| answers.is_read_through(it));
+        // The end of the stream follows, so such a task follows no other one.
         let is_over = clocks.all_done() && !self.discovers;
-        let emit = clocks.watermark(now);
-        self.pacer.refresh(clocks);
-        match emit {
-            Emit::Advance(at) => {
-                self.idle = false;
-                self.next.outputs().watermark(at);
-            }
-            Emit::Idle => self.idle |= !is_over,
-            Emit::Unchanged => {}
-        }
-        // A batch of records that do not move event time has woken the readers.
-        if self.idle && !is_over && !self.next.outputs().is_idle() {
-            self.next.outputs().idle();
-        }
-        if self.idle
-            && let Some(clocks) = self.next.clocks()
-            && let Some(at) = clocks.advance_in_silence(now)
+        if may_ask
+            && !is_over
+            && let Some(partitions) = clocks.ask(now)
         {
-            let outputs = self.next.outputs();
-            outputs.watermark(at);
-            outputs.idle();
+            self.source.ask_for_ends(partitions);
+            self.has_rested = false;
+            let answers = SourceAnswers::new(&self.source, &self.partitions, false);
+            advanced = clocks.watermark(now, &|it| answers.is_read_through(it)).or(advanced);
+            self.has_asked = clocks.is_asking();
+        }
+        self.pacer.refresh(clocks);
+        if !is_over {
+            self.clock = standing::clock_of(clocks);
+        }
+        if let Some(at) = advanced {
+            self.next.outputs().watermark(at);
         }
     }
 }

@@ -354,7 +354,7 @@ where
                 Either::Right(row)
             }
         };
-        // This clock can be ahead of a left table that was idle. A result must not be earlier than
+        // The row of a left table can be behind this clock. A result must not be earlier than
         // the one that it replaces.
         let at = cx.at.max(cx.watermark).min(LAST);
         cx.push_at(self.waiting, &at, &change);

@@ -1,8 +1,8 @@
 //! The last step of a join by a foreign key: of the results of a left key, that of its newest row
 //! has the latest time.
 //!
-//! When a left row names another right one, its results come from another task. If an input was
-//! idle, the clocks of the two tasks are ahead of the left table, and each by another span. So the
+//! When a left row names another right one, its results come from another task. If the rows are
+//! late, the clocks of the two tasks are ahead of the left table, and each by another span. So the
 //! first task can give the old row a later time than the second one gives the new row. Neither of
 //! them can know that, so all results of a left key meet here.
 
@@ -63,7 +63,7 @@ impl<P: Key + Owned, O: Owned> Process for NewestResults<P, O> {
         (_, version, deletes, result): <Self::In as Record>::View<'_>,
         cx: &mut ProcessContext<'_, O, ()>,
     ) {
-        // This clock can be ahead of a task that was idle.
+        // The result of a late row can be behind this clock.
         let at = cx.at.max(cx.watermark).min(LAST);
         let known = cx.get(self.known);
         let (newest, last, until) = known.unwrap_or((version, at, None));

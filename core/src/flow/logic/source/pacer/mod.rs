@@ -66,6 +66,8 @@ pub(super) struct ReadPacer {
     is_dry: bool,
     /// The lowest partition, if it has had no record since the source was dry.
     starved: Option<u32>,
+    /// The task's watermark, if the next one waits for an answer of the source.
+    pub(super) asks_at: Option<EventTime>,
     /// The app master should hear at once how far the task is.
     pub(super) has_news: bool,
     /// Up to when the clocks know which partitions were passed over.
@@ -195,7 +197,13 @@ impl ReadPacer {
             PauseMode::Pipe => !is_starved,
             PauseMode::AsWhole | PauseMode::ByPartition => !is_starved || limit.is_high,
         };
-        if waits { horizon } else { EventTime::MAX }
+        // Other tasks may wait for this watermark, and a source answers only while it reads.
+        let holds_others = self.asks_at.is_some_and(|sent| sent <= limit.others);
+        match (waits, holds_others) {
+            (false, _) => EventTime::MAX,
+            (true, true) => horizon.max(own),
+            (true, false) => horizon,
+        }
     }
 
     /// Decides what the source reads next, and gives it the order if that has changed. `tell`

@@ -62,7 +62,7 @@ fn a_stream_pauses_the_partition_that_is_ahead_but_not_an_idle_one() {
     let mut task = Reading::new(TimeOrder::Stream, &[10, 500, 11, 900]);
     let later = Time::ZERO + seconds(11);
     (0..3).for_each(|partition| task.clocks.on_batch(partition, later));
-    task.clocks.watermark(later);
+    task.clocks.advance(later);
     task.limit(i64::MAX, false, false);
     task.read(1, 600);
     assert!(task.decide());
@@ -79,7 +79,7 @@ fn an_idle_file_is_looked_at_although_another_has_a_backlog() {
     let mut task = Reading::new(TimeOrder::Sorted, &[10, 20]);
     let later = Time::ZERO + seconds(11);
     task.clocks.on_batch(0, later);
-    task.clocks.watermark(later);
+    task.clocks.advance(later);
     task.pacer.refresh(&task.clocks);
     assert!(task.decide());
     assert_eq!(task.told, (Vec::from([1, 0]), false));

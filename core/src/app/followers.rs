@@ -1,0 +1,155 @@
+//! Tells source tasks without an active partition how far their watermark may go.
+//!
+//! No task's clock passes the watermark of any of its channels, because records or results may be
+//! on their way there. So a source task whose partitions are all idle must not stand still. It
+//! *follows* other source tasks, with ordinary watermarks, and the app master gives it its target:
+//!
+//! 1. If another task of its source has an active partition, the lowest watermark of those.
+//! 2. Otherwise the lowest one among the sources that it meets at an operator with a clock.
+//! 3. If none of these has an active partition, the highest watermark that their records have
+//!    given.
+//!
+//! Any target is one that a record has given, or `advance_after`, before the follower asks its
+//! source. So a report that is out of date delays results, and changes none.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use super::tasks::DeployedTasks;
+use crate::checkpoint::plan::AppPlan;
+use crate::dag::graph::timed_upstream;
+use crate::id::{ExecutorId, ProcessorId, TaskId};
+use crate::limits::{FOLLOWED_REPORT_EVERY, FOLLOWED_REPORT_EVERY_MAX};
+use crate::pace::{FollowOrder, SourceClock};
+use crate::time::{Duration, EventTime};
+
+/// The clocks of several source tasks.
+#[derive(Clone, Copy)]
+struct SourceClocks {
+    /// The lowest watermark of their active partitions.
+    candidate: Option<EventTime>,
+    highest: EventTime,
+}
+
+impl SourceClocks {
+    fn of(clocks: impl Iterator<Item = SourceClock>) -> Self {
+        let mut all = Self { candidate: None, highest: EventTime::MIN };
+        for clock in clocks {
+            match clock {
+                SourceClock::NoWatermarks => {}
+                SourceClock::Active(at) => {
+                    all.candidate = Some(all.candidate.map_or(at, |lowest| lowest.min(at)));
+                }
+                SourceClock::Follows(at) | SourceClock::Ended(at) => {
+                    all.highest = all.highest.max(at);
+                }
+            }
+        }
+        all
+    }
+}
+
+/// The orders for the executors that have a follower, or a task that one follows. `clocks` has each
+/// source task that runs.
+pub(super) fn follow_orders(
+    plan: &AppPlan,
+    tasks: &DeployedTasks,
+    clocks: &BTreeMap<TaskId, SourceClock>,
+) -> BTreeMap<ExecutorId, FollowOrder> {
+    let of = |sources: &BTreeSet<ProcessorId>| {
+        let theirs = clocks.iter().filter(|(task, _)| sources.contains(&task.processor));
+        SourceClocks::of(theirs.map(|(_, clock)| *clock))
+    };
+    let mut orders: BTreeMap<ExecutorId, FollowOrder> = BTreeMap::new();
+    let mut targets: BTreeMap<ProcessorId, EventTime> = BTreeMap::new();
+    let mut followed = BTreeSet::new();
+    for (task, _) in clocks.iter().filter(|(_, clock)| matches!(clock, SourceClock::Follows(_))) {
+        let target = *targets.entry(task.processor).or_insert_with(|| {
+            let own = of(&BTreeSet::from([task.processor]));
+            followed.insert(task.processor);
+            own.candidate.unwrap_or_else(|| {
+                let met = met_by(plan, task.processor);
+                let others = of(&met);
+                followed.extend(met);
+                others.candidate.unwrap_or(others.highest).max(own.highest)
+            })
+        });
+        let order = orders.entry(tasks.placement[task]).or_default();
+        order.targets.push((*task, tasks.attempts[task], target));
+    }
+    let followed = clocks.keys().filter(|task| followed.contains(&task.processor));
+    let executors: Vec<_> = followed.map(|task| tasks.placement[task]).collect();
+    // The reports of one executor keep nothing else waiting, and a harness lets no time pass.
+    let report_every = match executors.iter().all(|it| *it == executors[0]) {
+        true => Duration::ZERO,
+        false => FOLLOWED_REPORT_EVERY_MAX.min(FOLLOWED_REPORT_EVERY * executors.len() as u32),
+    };
+    for executor in executors {
+        orders.entry(executor).or_default().report_every = report_every;
+    }
+    orders
+}
+
+/// The processors before any operator with a clock that this source also comes before.
+fn met_by(plan: &AppPlan, source: ProcessorId) -> BTreeSet<ProcessorId> {
+    let with_clock = plan.processors.iter().filter(|processor| processor.has_clock);
+    let before = with_clock.map(|processor| timed_upstream(&plan.edges, processor.id));
+    before.filter(|before| before.contains(&source)).flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checkpoint::plan::ProcessorPlan;
+    use crate::checkpoint::record::Identity;
+    use crate::dag::{Edge, Partitioner};
+    use crate::id::Attempt;
+    use crate::pace::SourceClock::{Active, Ended, Follows, NoWatermarks};
+
+    /// The target of the first task. Sources 0 and 1 meet at a join, and meet source 2 only at the
+    /// sink.
+    fn target(clocks: &[(u32, fn(EventTime) -> SourceClock, i64)]) -> i64 {
+        let mut plan = AppPlan::new(Identity::default(), 1);
+        for (id, has_clock) in [(3, true), (4, false)] {
+            let id = ProcessorId(id);
+            plan.processors.push(ProcessorPlan { id, has_clock, ..ProcessorPlan::default() });
+        }
+        for (from, to) in [(0, 3), (1, 3), (3, 4), (2, 4)] {
+            let (from, to, partitioner) = (ProcessorId(from), ProcessorId(to), Partitioner::Hash);
+            plan.edges.push(Edge { from, output: 0, to, input: 0, partitioner, timed: true });
+        }
+        let (mut tasks, mut all) = (DeployedTasks::default(), BTreeMap::new());
+        for (index, (processor, clock, at)) in (0..).zip(clocks) {
+            let task = TaskId { processor: ProcessorId(*processor), index };
+            tasks.placement.insert(task, ExecutorId(0));
+            tasks.attempts.insert(task, Attempt(1));
+            all.insert(task, clock(EventTime(*at)));
+        }
+        follow_orders(&plan, &tasks, &all)[&ExecutorId(0)].targets[0].2.0
+    }
+
+    #[test]
+    fn a_follower_goes_with_its_own_source_before_any_other() {
+        assert_eq!(
+            target(&[(0, Follows, 5), (0, Active, 40), (0, Active, 30), (1, Active, 9)]),
+            30
+        );
+    }
+
+    #[test]
+    fn a_silent_source_goes_with_the_slowest_that_it_meets_at_an_operator_with_a_clock() {
+        assert_eq!(
+            target(&[(0, Follows, 5), (1, Active, 40), (1, Active, 30), (2, Active, 9)]),
+            30
+        );
+        assert_eq!(target(&[(0, Follows, 5), (2, Active, 90)]), 5);
+        assert_eq!(target(&[(0, Follows, 5), (0, Follows, 20), (1, Active, 9)]), 20);
+    }
+
+    #[test]
+    fn if_all_are_silent_they_go_to_the_highest_watermark() {
+        let without: fn(EventTime) -> SourceClock = |_| NoWatermarks;
+        assert_eq!(target(&[(0, Follows, 5), (1, Follows, 40), (1, without, 0)]), 40);
+        assert_eq!(target(&[(0, Follows, 5), (1, Ended, 70), (2, Ended, 90)]), 70);
+    }
+}
