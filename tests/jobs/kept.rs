@@ -52,7 +52,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
     as_of.inner("as-of").sink("9", blackhole::sink());
     users().process("own", Own::default()).sink("10", blackhole::sink());
     let rows = visits.clone().map("row", |visit| (visit.user, Some(visit.second)));
-    let known = visits.clone().with_table(rows);
+    let known = visits.clone().with_table(rows).without_waiting();
     known.filter("known", |visit, all| all.contains_key(&visit.user)).sink("11", blackhole::sink());
     let odd = visits.clone().key_by(|visit| Odd(visit.second));
     odd.count("odd").sink("12", blackhole::sink());

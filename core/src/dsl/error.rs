@@ -98,7 +98,8 @@ pub enum JobError {
     /// An operator waits for a table whose source also feeds other operators.
     #[error(
         "the job waits for `{table}`, whose source `{source_name}` also feeds `{reader}`: read \
-         that input with a second source for the table, or leave .wait_for_table() out"
+         that input with a second source for the table, or add .without_waiting() if the first \
+         records may find the table empty"
     )]
     SharedTableSource {
         /// The table.

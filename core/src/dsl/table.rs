@@ -57,8 +57,8 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     ///
     /// `changes` sets the value of a key, or removes the key with `None`. All tasks of the operator
     /// get all changes, in the same order, and keep the table in memory. Which change a record sees
-    /// depends on timing, and not on event time. Without [`TableStream::wait_for_table`], the first
-    /// records of a new job may find the table empty.
+    /// depends on timing, and not on event time. But each record sees the table's
+    /// [first contents](TableStream::wait_for_table).
     ///
     /// If the changes come from files, one task reads them in the order of their names.
     ///
@@ -76,7 +76,6 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     /// let blocked = app.source("blocked", blocked);
     /// app.source("clicks", clicks)
     ///     .with_table(blocked)
-    ///     .wait_for_table()
     ///     .filter("allowed", |(user, _), blocked| !blocked.contains_key(user))
     ///     .sink("out", out);
     /// # }
@@ -108,13 +107,21 @@ impl<Q: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, Q>> KeyedStream<Q, T, C, 
 }
 
 impl<S, K, V> TableStream<S, K, V> {
-    /// The operator takes no record before the table has its first contents: all that its sources
-    /// have when the job first starts. No epoch commits before that either. A job that continues
-    /// from an epoch has its saved table, and does not wait for its sources again.
+    /// The default: the operator takes no record before the table has its first contents, which are
+    /// all that its sources have when the job first starts. No epoch commits before that either. A
+    /// job that continues from an epoch has its saved table, and does not wait for its sources
+    /// again.
     ///
     /// The sources of the table must feed nothing but tables and sinks.
     pub const fn wait_for_table(mut self) -> Self {
         self.changes.waits = true;
+        self
+    }
+
+    /// The operator takes records at once, so the first ones of a new job may find the table empty
+    /// or incomplete. The sources of such a table may also feed other operators.
+    pub const fn without_waiting(mut self) -> Self {
+        self.changes.waits = false;
         self
     }
 }
@@ -124,7 +131,7 @@ impl<K: Key + Owned, V: Owned> TableUpdates<K, V> {
         changes.builder.borrow_mut().order_changes(".with_table(..)", &mut changes.draft);
         let (_, upstream, before) =
             changes.finish(|_| OneLane, EdgeChoice::Chosen(Partitioner::Global));
-        Self { upstream, before, waits: false, types: PhantomData }
+        Self { upstream, before, waits: true, types: PhantomData }
     }
 
     /// Adds the table's own task in front of the processor that `reader` begins.

@@ -93,7 +93,7 @@ fn no_record_passes_before_the_first_contents_if_the_job_waits() {
             let blocked = blocked.parse("user", |line| line.parse().map(|it: u64| (it, Some(()))));
             let users = generate::from_fn(10, 1, |number| 59_995 + number);
             let users = app.source("users", users).with_table(blocked);
-            let users = if waits { users.wait_for_table() } else { users };
+            let users = if waits { users } else { users.without_waiting() };
             users
                 .filter("allowed", |user, blocked| !blocked.contains_key(user))
                 .sink("out", testing::output(&sink));
@@ -210,7 +210,7 @@ fn a_job_cannot_wait_for_a_table_whose_source_also_feeds_the_waiting_operator() 
             let numbers = app.source("all", generate::from_fn(10, 1, |number| number));
             let (rules, records) = numbers.branch("kind", |number| number % 2 == 0);
             let records = records.with_table(rules.map("rule", |number| (number, Some(number))));
-            let records = if waits { records.wait_for_table() } else { records };
+            let records = if waits { records } else { records.without_waiting() };
             records.filter("check", |_, _| true).sink("out", blackhole::sink::<u64>());
             Ok(())
         })

@@ -198,13 +198,14 @@ fn the_advice_on_an_order_fits_the_job() {
 fn a_race_with_a_table_stays_a_race_in_its_example() {
     let job = |app: &mut App| -> Result<()> {
         let rows = app.source("rows", generate::from_fn(0, 1, |key| (key, Some(key))));
-        let found = numbers(app).with_table(rows).map("find", |key, table| table[&key]);
+        let found =
+            numbers(app).with_table(rows).without_waiting().map("find", |key, table| table[&key]);
         found.sink("out", blackhole::sink());
         Ok(())
     };
     let cluster = cluster(job).input("rows", (0..6_u64).map(|key| (key, Some(key)))).output("out");
     let message = failure(|| cluster.expect_no_bad_records().check(Seeds::first(20)));
-    assert_says(&message, "the job panics in `find`", &[".wait_for_table()"]);
+    assert_says(&message, "the job panics in `find`", &[".without_waiting()"]);
     assert!(!message.contains(".only_records(\"rows\", [])"), "{message}");
 }
 

@@ -8,8 +8,8 @@ use gear_core::flow::operators::window::gaps::Bounds;
 
 use super::work::UserWork;
 
-pub(super) const WAIT_FOR_TABLE: &str = "records can overtake the rows of its table: add \
-    .wait_for_table(), or join the two streams as of a time";
+pub(super) const WAIT_FOR_TABLE: &str = "records can overtake the changes of its table, and with \
+    .without_waiting() also its first contents: join the two streams as of a time";
 
 /// True if an operator emits results that later ones replace.
 fn has_running_values(op: &ModelOp) -> bool {
