@@ -392,7 +392,7 @@ const SCALED: &str = "scaled";
 /// Again and again, an operator changes the number of tasks of a running app. Soon after some of
 /// these commands, a process of an app is lost, or is cut off from its app master.
 fn scaled(seed: u64, wanted: &Wanted, options: &Options) -> Report {
-    let swarm = Swarm::draw(seed).undisturbed(None);
+    let swarm = Swarm::draw(seed).with_pauses().undisturbed(None);
     scripted_with::<Seeded>(SCALED, seed, swarm, wanted, options, |setup, random| {
         setup.safety = Duration::from_secs(20);
         setup.rates.ambush_app_master = random.pick(&[0, 50, 200]);

@@ -33,6 +33,8 @@ bugs! {
     pass_before_clock: PassBeforeClock, 10_527, OUTPUT;
     forget_merged_changes: ForgetMergedChanges, 443, OUTPUT;
     forget_emitted: ForgetEmitted, 10_106, OUTPUT;
+    pass_without_asking: PassWithoutAsking, 46, OUTPUT;
+    pass_silent_channels: PassSilentChannels, 1, OUTPUT;
 }
 
 fn in_rare_seeds(bug: Bug, known: u64, rule: &str) {

@@ -23,6 +23,7 @@ mod prints;
 mod quarantine;
 mod released;
 mod restarts;
+mod silence;
 mod stand_ins;
 mod state;
 mod tables;

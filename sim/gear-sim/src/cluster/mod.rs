@@ -105,7 +105,7 @@ pub(crate) const NAME: &str = "cluster";
 
 /// Runs a seed.
 pub(crate) fn run(seed: u64, wanted: &Wanted, options: &Options) -> Report {
-    let swarm = Swarm::draw(seed);
+    let swarm = Swarm::draw(seed).with_pauses();
     let setup = Setup::draw(seed, swarm.slots(), wanted);
     run_setup::<Seeded>(NAME, &setup, &swarm, wanted, options)
 }
@@ -137,14 +137,14 @@ pub(crate) const PARTS_NAME: &str = "parts";
 
 /// Runs a seed of a job that is updated, scaled and rolled back.
 pub(crate) fn run_updates(seed: u64, wanted: &Wanted, options: &Options) -> Report {
-    let swarm = Swarm::draw_changes(seed);
+    let swarm = Swarm::draw_changes(seed).with_pauses();
     let setup = Setup::draw_with_changes(seed, swarm.slots(), wanted);
     run_setup::<Seeded>(UPDATES_NAME, &setup, &swarm, wanted, options)
 }
 
 /// Runs a seed in which an operator replaces a part of each app, and the rest runs on.
 pub(crate) fn run_parts(seed: u64, wanted: &Wanted, options: &Options) -> Report {
-    let swarm = Swarm::draw_parts(seed);
+    let swarm = Swarm::draw_parts(seed).with_pauses();
     let setup = Setup::draw_with_changes(seed, swarm.slots(), wanted);
     run_setup::<Seeded>(PARTS_NAME, &setup, &swarm, wanted, options)
 }
@@ -158,7 +158,7 @@ pub(crate) fn run_changes(seed: u64, wanted: &Wanted, options: &Options) -> Repo
     let (swarm, services) = match Part::ChangedServices.random(seed).below(5) {
         0 => (Swarm::draw_from_kafka::<Seeded>(seed, false), FaultKind::BROKERS),
         1 => (Swarm::draw_folders::<Seeded>(seed), FaultKind::HDFS),
-        _ => (Swarm::draw(seed), [].as_slice()),
+        _ => (Swarm::draw(seed).with_pauses(), [].as_slice()),
     };
     let swarm = swarm.changing(Replaces::Any);
     let setup = Setup::draw_with_all_changes(seed, swarm.slots(), services, wanted);

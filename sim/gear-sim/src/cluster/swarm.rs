@@ -104,6 +104,15 @@ impl Swarm {
         }
     }
 
+    /// In some runs, the simulator's own sources have pauses and idle partitions.
+    #[must_use]
+    pub(crate) fn with_pauses(mut self) -> Self {
+        if self.topics.is_none() && self.folders.is_none() {
+            self.config.draw_pauses(true);
+        }
+        self
+    }
+
     /// Draws a job that an operator changes while it runs.
     #[must_use]
     pub(crate) fn draw_changes(seed: u64) -> Self {

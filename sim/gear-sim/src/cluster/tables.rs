@@ -57,9 +57,9 @@ fn source(random: &mut Random, sizes: &[u64], gate: &Gate, key: fn(u64, u64) -> 
         PartitionData { name: format!("part-{number}"), entries }
     };
     let partitions = Arc::new((0..).zip(sizes).map(partition).collect());
-    // A pause would say that the source has read all that is there.
-    let pace = Pace { burst: u64::MAX, gap: Duration::from_millis(5) };
-    Rows { partitions, pace, gate: gate.clone() }
+    // A pause of the source must not end the wait for the table.
+    let pace = Pace { burst: [20, u64::MAX][sizes[0] as usize % 2], gap: Duration::from_millis(5) };
+    Rows { partitions, pace, gate: gate.clone(), pauses: None }
 }
 
 fn rows(source: &Rows) -> impl Iterator<Item = &Row> {
@@ -149,10 +149,10 @@ impl Tables {
         }
         let waits = self.waits;
         let records = app.source("records", self.records.clone()).with_table(table.clone());
-        let records = if waits { records.wait_for_table() } else { records };
+        let records = if waits { records } else { records.without_waiting() };
         let look = move |row: Row, table: &Table| (row.0, row.1, seen(table, waits) as i64, row.3);
         let keyed = records.map("look", look).key_by(|row| row.1).with_table(table);
-        let keyed = if waits { keyed.wait_for_table() } else { keyed };
+        let keyed = if waits { keyed } else { keyed.without_waiting() };
         let counts = keyed.process("count", Count { count: ValueState::default(), waits });
         counts.sink("out", files::lines_sink::<String>("out"));
         app.finish().map_err(|errors| format!("{errors:?}"))

@@ -171,7 +171,7 @@ impl Backfill {
             manners.push(Manner { order, obeys, chunk, probes_slowly });
             let gap = Duration::from_micros(random.pick(&[100, 3_000]));
             let pace = Pace { burst: random.pick(&[10, 100, u64::MAX]), gap };
-            config.sources.push(Rows { partitions, pace, gate: Gate::default() });
+            config.sources.push(Rows { partitions, pace, gate: Gate::default(), pauses: None });
         }
         config.watermarks = Watermarks::bounded(Duration::from_micros(bound));
         if random.permille(500) {

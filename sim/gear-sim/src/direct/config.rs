@@ -11,6 +11,7 @@ use gear_core::time::{Duration, Time};
 use crate::random::{Part, Random, mix};
 use crate::workload::logs::Logs;
 use crate::workload::pace::Pace;
+use crate::workload::pauses::Pauses;
 use crate::workload::plan::Plan;
 use crate::workload::source::{self, Entry, Gate, PartitionData, Rows};
 use crate::workload::topics::{Topics, shortened};
@@ -113,6 +114,8 @@ const PLAIN: u64 = 250;
 const AT_LEAST_ONCE: u64 = 500;
 /// Of 1,000 jobs, this many run in processing time.
 const ARRIVING: u64 = 100;
+/// Of 1,000 jobs whose input keeps its bound, this many have pauses in it, and idle partitions.
+const PAUSING: u64 = 300;
 /// Of 1,000 jobs, this many have another version after the first restart.
 const CHANGING: u64 = 250;
 
@@ -190,6 +193,27 @@ impl Config {
             faults,
             slow,
         }
+    }
+
+    /// In some runs, partitions are idle although no record may be late: the input is written in
+    /// the order of its time, with pauses. With `is_gated`, the gate of the sources writes it.
+    pub(crate) fn draw_pauses(&mut self, is_gated: bool) {
+        let mut random = Part::InputPauses.random(self.seed);
+        // The watermark of a silent partition may follow a wrong time.
+        if !self.plan.punctual || has_wrong_times(self.seed) || !random.permille(PAUSING) {
+            return;
+        }
+        let idle = Duration::from_millis(random.between(1, 3) * if is_gated { 10 } else { 1 });
+        let pauses = Pauses::draw(&mut random, &self.sources, idle, is_gated);
+        self.sources.iter_mut().for_each(|rows| rows.pauses = Some(pauses));
+        self.watermarks = self.watermarks.clone().idle_after(idle);
+    }
+
+    /// As [`Self::draw_pauses`], for a job in one process.
+    #[must_use]
+    pub(crate) fn with_pauses(mut self) -> Self {
+        self.draw_pauses(false);
+        self
     }
 
     /// In some runs, the event time of a row is the time at which its source has read it.
@@ -325,12 +349,16 @@ const WRONG_OF: u64 = 20;
 /// By how many microseconds such a time is wrong, at least: 20,000 years.
 const WRONG_BY: i64 = 20_000 * 31_556_952 * 1_000_000;
 
+fn has_wrong_times(seed: u64) -> bool {
+    mix(seed).is_multiple_of(WRONG_RUNS)
+}
+
 /// The time that a row has instead of the true one. This uses no new random number, so it does not
 /// change what else a seed plans. The row behind a wrong one is right: several wrong ones in a row
 /// at the beginning of a partition could not be told from right ones.
 fn told_time(seed: u64, id: u64, time: i64) -> i64 {
     let may_be_wrong = |id: u64| mix(!id).is_multiple_of(WRONG_OF);
-    if mix(seed).is_multiple_of(WRONG_RUNS) && may_be_wrong(id) && !may_be_wrong(id - 1) {
+    if has_wrong_times(seed) && may_be_wrong(id) && !may_be_wrong(id - 1) {
         time + WRONG_BY + (mix(id) >> 8) as i64
     } else {
         time
@@ -376,7 +404,7 @@ fn draw_sources(seed: u64, plan: &Plan, bound: Duration, random: &mut Random) ->
             burst: random.pick(&[1, 3, 10, 100]),
             gap: Duration::from_micros(random.pick(&[10, 500, 3_000])),
         };
-        Rows { partitions: Arc::new(partitions), pace, gate: Gate::default() }
+        Rows { partitions: Arc::new(partitions), pace, gate: Gate::default(), pauses: None }
     };
     (0..plan.sources).map(|_| rows()).collect()
 }

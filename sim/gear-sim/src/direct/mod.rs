@@ -46,7 +46,7 @@ pub(crate) const NAME: &str = "embedded";
 
 /// Runs a seed.
 pub(crate) fn run(seed: u64, options: &Options) -> Report {
-    run_config::<Seeded>(NAME, &Config::draw(seed).with_arrivals(), options)
+    run_config::<Seeded>(NAME, &Config::draw(seed).with_pauses().with_arrivals(), options)
 }
 
 /// The scenario of one process that reads and writes topics of Kafka.
@@ -79,7 +79,7 @@ pub(crate) const DISORDER_NAME: &str = "disorder";
 
 /// Runs a seed of a job whose output must follow from the records that it has not reported as late.
 pub(crate) fn run_disorder(seed: u64, options: &Options) -> Report {
-    run_config::<Seeded>(DISORDER_NAME, &Config::draw_disorder(seed), options)
+    run_config::<Seeded>(DISORDER_NAME, &Config::draw_disorder(seed).with_pauses(), options)
 }
 
 fn run_config<F: Faults>(scenario: &'static str, config: &Config, options: &Options) -> Report {

@@ -57,7 +57,7 @@ mod tests {
         };
         let partitions = Arc::new(vec![partition([1, 2]), partition([3, 4])]);
         let pace = Pace { burst: 1, gap: Duration::ZERO };
-        let sources = [Rows { partitions, pace, gate: Gate::default() }];
+        let sources = [Rows { partitions, pace, gate: Gate::default(), pauses: None }];
         let judged = |times: [i64; 4]| {
             let read_at: BTreeMap<_, _> = (1..).zip(times.map(EventTime)).collect();
             judge(&sources, &read_at, EventTime(10), EventTime(20)).len()

@@ -114,7 +114,7 @@ mod tests {
         let partition = PartitionData { name: "part-0".into(), entries: rows.collect() };
         let pace = Pace { burst: 1, gap: Duration::ZERO };
         let partitions = Arc::new(vec![partition]);
-        let sources = [Rows { partitions, pace, gate: Gate::default() }];
+        let sources = [Rows { partitions, pace, gate: Gate::default(), pauses: None }];
         let mut readers = Readers::default();
         readers.commits(AppTerm(2), "source-0", &at(1));
         readers.commits(AppTerm(5 * TERMS_PER_APP), "source-0", &at(1));

@@ -151,6 +151,8 @@ pub(crate) enum Part {
     MixedFetches = 147,
     /// The size of a Kafka sink's segments.
     SegmentBytes = 148,
+    /// When input is written, and when it cannot be read.
+    InputPauses = 149,
     /// The settings of production's file connectors.
     Folders = 150,
     /// The programs that write logs.

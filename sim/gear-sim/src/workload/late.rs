@@ -48,10 +48,7 @@ pub(crate) const fn deletes(row: &Row) -> bool {
 /// Passes rows on as [`Stamps`](super::stamps::Stamps) does, and reports on its side output those
 /// that may be behind the clock of the next operator.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Behind {
-    /// If so, that clock can be ahead of this one.
-    pub(crate) can_be_idle: bool,
-}
+pub(crate) struct Behind;
 
 impl Process for Behind {
     type Key = u64;
@@ -63,7 +60,7 @@ impl Process for Behind {
 
     fn on_record(&mut self, row: Row, cx: &mut ProcessContext<'_, Row, Row>) {
         let row = stamped(&row, cx.at);
-        if self.can_be_idle || cx.at < cx.watermark {
+        if cx.at < cx.watermark {
             cx.side((digest(&encode(&row)), 0, row.2, String::new()));
         }
         cx.emit(row);

@@ -471,7 +471,8 @@ mod tests {
         let row = |id| Entry::Row((id, 1, 1, "x".repeat(5_000)));
         let data = PartitionData { name: "part-0".to_owned(), entries: (0..20).map(row).collect() };
         let pace = Pace { burst: 1, gap: Duration::ZERO };
-        let rows = [Rows { partitions: vec![data].into(), pace, gate: Gate::default() }];
+        let rows =
+            [Rows { partitions: vec![data].into(), pace, gate: Gate::default(), pauses: None }];
         for seed in 0..10 {
             let mut programs = Programs::new(seed, &rows);
             let mut disk = ModelDisk::new(seed);

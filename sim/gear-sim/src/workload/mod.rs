@@ -9,6 +9,7 @@ pub mod logs;
 pub mod marks;
 pub mod order;
 pub mod pace;
+pub mod pauses;
 pub mod plan;
 pub mod sink;
 pub mod source;

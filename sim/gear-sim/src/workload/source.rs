@@ -8,8 +8,9 @@ use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::message::Partition;
-use gear_core::time::{Duration, EventTime};
+use gear_core::time::{Duration, EventTime, Time};
 
+use super::pauses::Pauses;
 use super::{Row, event_time};
 
 /// A partition and its content.
@@ -75,6 +76,8 @@ pub struct Rows {
     pub pace: Pace,
     /// How much of it is available.
     pub gate: Gate,
+    /// When it is written, if that is in the order of time.
+    pub pauses: Option<Pauses>,
 }
 
 impl SourceConnector for Rows {
@@ -87,8 +90,8 @@ impl SourceConnector for Rows {
     fn source(&self) -> RowReader {
         let data = Arc::clone(&self.partitions);
         let (current, burst) = ((0, 0), 0);
-        let gate = self.gate.clone();
-        RowReader { data, gate, pace: self.pace, open: Vec::new(), turn: 0, current, burst }
+        let (gate, pauses) = (self.gate.clone(), self.pauses);
+        RowReader { data, gate, pauses, pace: self.pace, open: Vec::new(), turn: 0, current, burst }
     }
 }
 
@@ -97,6 +100,7 @@ impl SourceConnector for Rows {
 pub struct RowReader {
     data: Arc<Vec<PartitionData>>,
     gate: Gate,
+    pauses: Option<Pauses>,
     pace: Pace,
     open: Vec<Open>,
     turn: usize,
@@ -111,6 +115,25 @@ struct Open {
     /// The number of entries that were read.
     next: usize,
     done: bool,
+    /// The engine waits until a read finds no further entry.
+    is_asked: bool,
+}
+
+impl RowReader {
+    /// True if a partition has its next entry, or its end. None while it does not answer.
+    fn has_next(&self, open: &Open, now: Time) -> Option<bool> {
+        let entries = &self.data[open.place].entries;
+        let Some(pauses) = &self.pauses else {
+            return Some(self.gate.is_open() || open.next < self.gate.of(entries.len()));
+        };
+        if pauses.is_cut_off((open.place * 1_000 + entries.len()) as u64, now) {
+            return None;
+        }
+        let written = pauses.written(now, self.gate.of(1_000) as u64);
+        // Some partitions end behind their last row, while others continue.
+        let ends = written >= 1_000 || open.place % 2 == 1;
+        Some(entries.get(open.next).map_or(ends, |next| pauses.is_written(next, written)))
+    }
 }
 
 impl Source for RowReader {
@@ -127,7 +150,7 @@ impl Source for RowReader {
                     u64::from_le_bytes(bytes.map_err(|_| "invalid position")?) as usize
                 }
             };
-            self.open.push(Open { place, next, done: partition.done });
+            self.open.push(Open { place, next, done: partition.done, is_asked: false });
         }
         Ok(())
     }
@@ -140,12 +163,13 @@ impl Source for RowReader {
         let mut waits = false;
         for step in 0..self.open.len() {
             let number = (self.turn + step) % self.open.len();
-            let open = &mut self.open[number];
-            if open.done {
+            if self.open[number].done {
                 continue;
             }
-            let entries = self.data[open.place].entries.len();
-            if !self.gate.is_open() && open.next >= self.gate.of(entries) {
+            let has_next = self.has_next(&self.open[number], cx.now);
+            let open = &mut self.open[number];
+            if has_next != Some(true) {
+                open.is_asked &= has_next.is_none();
                 waits = true;
                 continue;
             }
@@ -170,6 +194,15 @@ impl Source for RowReader {
             });
         }
         Ok(if waits { Advance::Wait(cx.now + self.pace.gap) } else { Advance::End })
+    }
+
+    fn ask_for_ends(&mut self, partitions: &[u32]) {
+        partitions.iter().for_each(|number| self.open[*number as usize].is_asked = true);
+    }
+
+    fn is_read_through(&self, partition: u32) -> Option<bool> {
+        let open = &self.open[partition as usize];
+        Some(open.done || !open.is_asked)
     }
 
     fn current(&self) -> (Meta, Row) {

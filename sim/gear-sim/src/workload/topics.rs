@@ -468,7 +468,8 @@ mod tests {
         let entries = vec![row(1), row(2), refused("a"), refused("b"), row(3)];
         let data = PartitionData { name: "p".to_owned(), entries: entries.clone() };
         let pace = Pace { burst: 1, gap: Duration::ZERO };
-        let rows = Rows { partitions: vec![data].into(), pace, gate: Gate::default() };
+        let rows =
+            Rows { partitions: vec![data].into(), pace, gate: Gate::default(), pauses: None };
         let records: Vec<_> = (0..).zip(entries.iter().map(value)).collect();
         let met = Met { records, unread: (0..2).collect(), told: vec![(2, 3)] };
         let of = TopicPartition { topic: topic(0), partition: 0 };

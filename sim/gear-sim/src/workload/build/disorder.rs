@@ -114,9 +114,8 @@ impl Builder<'_> {
     /// Writes the rows that may be behind the clock of an operator to the sink in which the model
     /// looks for them. Returns all rows, each with its time in it.
     fn report_behind(&mut self, operator: &str, rows: Plain) -> Plain {
-        let (name, can_be_idle) =
-            (format!("{operator}b"), self.build.watermarks.idleness().is_some());
-        let rows = rows.key_by(|row| row.1).process(&name, Behind { can_be_idle });
+        let name = format!("{operator}b");
+        let rows = rows.key_by(|row| row.1).process(&name, Behind);
         rows.side().sink(&late::behind_sink(operator), self.build.files);
         self.stamps.push(name);
         rows.fork()
