@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::ffi::CStr;
 use std::ops::ControlFlow;
 use std::sync::mpsc::{
-    Receiver, Sender, SyncSender, TryRecvError, TrySendError, channel, sync_channel,
+    Receiver, RecvTimeoutError, Sender, SyncSender, TryRecvError, TrySendError, channel,
+    sync_channel,
 };
 use std::sync::{Arc, OnceLock};
 use std::thread;
@@ -45,6 +46,8 @@ const QUEUE_BATCHES: usize = 8;
 /// How often the thread reports how far it has read while there are no more records. Markers at
 /// the ends of transactions count too, so this is later than the last record.
 const REPORT_EVERY: Duration = Duration::from_millis(50);
+/// How long a thread without partitions waits for a request before it takes the library's reports.
+const REQUEST_WAIT: Duration = Duration::from_millis(100);
 /// Pause before the thread looks again whether the task has room for an event: the first and the
 /// longest.
 const FULL: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(100));
@@ -221,7 +224,9 @@ impl Reader {
     /// Reads until the task drops the consumer.
     fn run(&mut self, requests: &Receiver<Command>, events: &SyncSender<Event>) {
         loop {
-            let going_on = match requests.try_recv() {
+            // A client that has fetched nothing yet has only requests to wait for.
+            let patience = if self.round == 0 { REQUEST_WAIT } else { Duration::ZERO };
+            let going_on = match requests.recv_timeout(patience) {
                 Ok(Command::Ask(request)) => self.answer(request, events),
                 Ok(Command::Pause { round, numbers }) => {
                     if round == self.round {
@@ -229,8 +234,8 @@ impl Reader {
                     }
                     Ok(())
                 }
-                Err(TryRecvError::Empty) => self.read(events),
-                Err(TryRecvError::Disconnected) => Err(TaskGone),
+                Err(RecvTimeoutError::Timeout) => self.read(events),
+                Err(RecvTimeoutError::Disconnected) => Err(TaskGone),
             };
             if going_on.is_err() {
                 return;

@@ -7,13 +7,17 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use gear_core::api::source::SourceContext;
-use gear_core::time::Time;
+use gear_core::time::{Duration, Time};
 
-use super::{BACK_OFF, KafkaReader};
+use super::{BACK_OFF, KafkaReader, POLL};
 use crate::faults::Faults;
 use crate::kafka::port::{Consumer, Event, OffsetSpec, Request};
 use crate::kafka::source::part::State;
 use crate::kafka::source::{Shape, consumers};
+
+/// A broker nearby answers sooner than the reader usually polls, and paused sources may wait for
+/// that. So it polls at this interval, for this long after a request.
+const QUICK_POLL: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(5));
 
 /// The partitions whose ends the engine wants to know.
 #[derive(Default)]
@@ -25,6 +29,7 @@ pub(super) struct EndRequests {
     ends: BTreeMap<usize, Option<u64>>,
     /// The entries of each request that was sent. A request has none if it is too old to count.
     sent: VecDeque<Vec<usize>>,
+    sent_at: Time,
     /// When the next request may be sent.
     at: Time,
     failures: u32,
@@ -34,6 +39,12 @@ impl EndRequests {
     pub(super) fn ask(&mut self, partitions: &[u32]) {
         self.ends = partitions.iter().map(|number| (*number as usize, None)).collect();
         self.sent.iter_mut().for_each(Vec::clear);
+    }
+
+    /// How long a reader without records waits before it looks again.
+    pub(super) fn poll_interval(&self, now: Time) -> Duration {
+        let (interval, lasts) = QUICK_POLL;
+        if !self.sent.is_empty() && now.since(self.sent_at) < lasts { interval } else { POLL }
     }
 
     /// The next request gets a new client, which reads its certificates again.
@@ -108,6 +119,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         let (later, present): (Vec<_>, Vec<_>) =
             unknown.partition(|number| matches!(self.parts[*number].state, State::Later(_)));
         let of = |number: &usize| self.parts[*number].partition.clone();
+        self.ends.sent_at = cx.now;
         if !later.is_empty() {
             client.ask(Request::Topics(later.iter().map(|it| of(it).topic).collect()));
             self.ends.sent.push_back(later);

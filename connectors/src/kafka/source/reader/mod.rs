@@ -317,7 +317,9 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             }
             return Ok(None);
         }
-        let Some(event) = consumer.poll() else { return Ok(Some(Advance::Wait(cx.now + POLL))) };
+        let Some(event) = consumer.poll() else {
+            return Ok(Some(Advance::Wait(cx.now + self.ends.poll_interval(cx.now))));
+        };
         self.handle(event, cx.now)?;
         Ok(None)
     }

@@ -55,6 +55,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
         clocks.settle(now, false);
         clocks.keep_unread(now, |partition| self.source.is_unread(partition));
         let answers = SourceAnswers::new(&self.source, &self.partitions, self.has_rested);
+        let was_asking = clocks.is_asking() || clocks.follows();
         let mut advanced = clocks.watermark(now, &|it| answers.is_read_through(it));
         // The end of the stream follows, so such a task follows no other one.
         let is_over = clocks.all_done() && !self.discovers;
@@ -73,6 +74,8 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
             self.clock = standing::clock_of(clocks);
         }
         if let Some(at) = advanced {
+            // Other tasks may be paused until they hear of a watermark that had to wait.
+            self.pacer.has_news |= was_asking && self.pacer.is_limited();
             self.next.outputs().watermark(at);
         }
     }
