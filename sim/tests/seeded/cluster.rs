@@ -21,7 +21,7 @@ bugs! {
     Fault, in_the_engine;
     snapshot_before_alignment: SnapshotBeforeAlignment, 7, "watermarks:";
     commit_before_record: CommitBeforeRecord, 109, OUTPUT;
-    report_before_stored: ReportBeforeStored, 0, "which is missing";
+    report_before_stored: ReportBeforeStored, 2, "which is missing";
     forget_state_on_restore: ForgetStateOnRestore, 5, OUTPUT;
     replay_leaves_before_commit: ReplayLeavesBeforeCommit, 6, "was deleted";
     act_on_unacknowledged: ActOnUnacknowledged, 0, "updates:";
@@ -48,7 +48,7 @@ fn in_updates(bug: Bug, known: u64, rule: &str) {
 bugs! {
     Fault, in_updates;
     hide_open_files: HideOpenFiles, 47, "marks:";
-    return_to_any: ReturnToAny, 162, "updates:";
+    return_to_any: ReturnToAny, 17, "updates:";
     forget_last_changes: ForgetLastChanges, 418, OUTPUT;
     begin_before_end: BeginBeforeEnd, 6, "outcomes:";
     return_twice: ReturnTwice, 58, "updates:";
@@ -122,7 +122,7 @@ bugs! {
     Fault, in_scaled;
     scale_unrecorded: ScaleUnrecorded, 2, "no user asked for this end";
     forget_parallelism: ForgetParallelism, 10, "no user asked for this end";
-    work_behind_last_barrier: WorkBehindLastBarrier, 2, OUTPUT;
+    work_behind_last_barrier: WorkBehindLastBarrier, 10, OUTPUT;
     keep_any_task: KeepAnyTask, 10_202, "quarantine:";
     keep_old_names: KeepOldNames, 243, "was deleted";
     stay_paused: StayPaused, 0, "no user asked for this end";

@@ -48,7 +48,7 @@ bugs! {
     forget_early_counts: ForgetEarlyCounts, 11_416, OUTPUT;
     confuse_partners: ConfusePartners, 3_435, OUTPUT;
     forget_clock: ForgetClock, 363, OUTPUT;
-    forget_session_ends: ForgetSessionEnds, 1_312, OUTPUT;
+    forget_session_ends: ForgetSessionEnds, 433, OUTPUT;
     forget_tombstones: ForgetTombstones, 10_039, OUTPUT;
     forget_slides: ForgetSlides, 10_039, OUTPUT;
     lose_small_credits: LoseSmallCredits, 10_024, "liveness:";

@@ -16,7 +16,7 @@ fn in_hdfs(bug: Bug, known: u64, rule: &str) {
 
 bugs! {
     faults::Fault, in_hdfs;
-    position_of_read_ahead: PositionOfReadAhead, 124, "quarantine:";
+    position_of_read_ahead: PositionOfReadAhead, 22, "quarantine:";
     cut_lines: CutLines, 8, OUTPUT;
     leave_out_sync: LeaveOutSync, 19, "liveness:";
     publish_before_record: PublishBeforeRecord, 13, "liveness:";
@@ -38,5 +38,5 @@ bugs! {
 
 bugs! {
     host::Fault, in_hdfs;
-    commit_before_record: CommitBeforeRecord, 49, "liveness:";
+    commit_before_record: CommitBeforeRecord, 109, "liveness:";
 }

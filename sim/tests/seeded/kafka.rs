@@ -28,13 +28,13 @@ bugs! {
     produce_before_record: ProduceBeforeRecord, 0, "has produced output of";
     take_unknown_for_committed: TakeUnknownForCommitted, 61, "gone:";
     leave_out_epoch_number: LeaveOutEpochNumber, 6, "order:";
-    look_before_fence: LookBeforeFence, 28, "has produced up to";
+    look_before_fence: LookBeforeFence, 138, "has produced up to";
     produce_newest_first: ProduceNewestFirst, 96, "liveness:";
-    collect_before_produced: CollectBeforeProduced, 96, "liveness:";
+    collect_before_produced: CollectBeforeProduced, 143, "liveness:";
     wait_for_uncommitted: WaitForUncommitted, 7, "liveness:";
-    forget_part: ForgetPart, 28, "has produced up to";
+    forget_part: ForgetPart, 138, "has produced up to";
     end_unheard: EndUnheard, 1311, OUTPUT;
-    latest_when_gone: LatestWhenGone, 52, "gone:";
+    latest_when_gone: LatestWhenGone, 45, "gone:";
     begin_anew_out_of_range: BeginAnewOutOfRange, 90, "order:";
     earliest_for_latest: EarliestForLatest, 407, "gone:";
     earliest_for_fail: EarliestForFail, 225, "gone:";
@@ -48,7 +48,7 @@ bugs! {
 bugs! {
     faults::Fault, in_kafka_embedded;
     fence_own_id_only: FenceOwnIdOnly, 26, "gone:";
-    find_partitions_again: FindPartitionsAgain, 147, "order:";
+    find_partitions_again: FindPartitionsAgain, 179, "order:";
 }
 
 bugs! {
