@@ -142,7 +142,10 @@ impl Lister {
         self.soonest = self.at.min(Time(self.paid_until.0.saturating_sub(advance)));
         match self.request {
             ListRequest::Waiting => self.at = self.soonest,
-            ListRequest::Begun | ListRequest::Answered => self.request = ListRequest::Answered,
+            ListRequest::Begun if self.is_complete => self.request = ListRequest::Answered,
+            // The pattern that has failed may have new files. The next usual list tries again.
+            ListRequest::Begun => self.request = ListRequest::Waiting,
+            ListRequest::Answered => {}
         }
         Some(found)
     }
@@ -159,5 +162,40 @@ fn shortest_pause(patterns: &[String], files: usize) -> Duration {
         pause + REMOTE_PAUSE
     } else {
         pause
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::io_error;
+
+    /// An empty folder, which can be listed if this is true.
+    struct Folder(bool);
+
+    impl Files for Folder {
+        fn list(&mut self, pattern: &str) -> Result<Vec<FileInfo>, IoError> {
+            if self.0 { Ok(Vec::new()) } else { Err(io_error(pattern, "no", IoErrorKind::Denied)) }
+        }
+
+        fn stat(&mut self, _: &str) -> Result<FileInfo, IoError> {
+            unreachable!("it has no file")
+        }
+
+        fn read_at(&mut self, _: &str, _: u64, _: &mut [u8]) -> Result<usize, IoError> {
+            unreachable!("it has no file")
+        }
+    }
+
+    #[test]
+    fn a_list_whose_pattern_has_failed_does_not_answer_the_engine() {
+        let (mut lister, patterns) = (Lister::default(), ["in".to_owned()]);
+        lister.ask();
+        for is_readable in [false, false, true] {
+            let now = lister.next_due();
+            lister.list(&patterns, now, &mut Folder(is_readable), &mut Warnings::default());
+            assert_eq!(lister.has_answered(), is_readable);
+            assert_eq!(lister.next_due(), now + LIST_EVERY, "it does not list without a pause");
+        }
     }
 }
