@@ -419,8 +419,13 @@ impl<T: Decodable> Source for ParquetReader<T> {
             && !self.arrivals().is_some_and(Arrivals::is_caught_up)
     }
 
-    fn ask_for_ends(&mut self, _: &[u32]) {
-        self.following.iter_mut().for_each(|following| following.arrivals.ask_for_end());
+    fn ask_for_ends(&mut self, partitions: &[u32]) {
+        let mut asked = partitions.iter().filter_map(|it| self.partitions.get(*it as usize));
+        if let Some(following) = &mut self.following
+            && asked.any(|partition| partition.name == ARRIVALS)
+        {
+            following.arrivals.ask_for_end();
+        }
     }
 
     fn is_read_through(&self, partition: u32) -> Option<bool> {
