@@ -71,7 +71,8 @@ impl From<&HeldWindow> for OpenWindow {
             held_by: held_by.into(),
             source: of.source.clone(),
             partition: of.partition.clone(),
-            since: of.since.map(|since| since.0 / 1_000_000),
+            // The time of a request is not that of a record.
+            since: of.since.filter(|_| of.by != HeldBy::Unanswered).map(|it| it.0 / 1_000_000),
         }
     }
 }
