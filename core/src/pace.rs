@@ -82,6 +82,12 @@ pub enum SourceClock {
     Ended(EventTime),
 }
 
+impl SourceClock {
+    pub(crate) const fn follows(self) -> bool {
+        matches!(self, Self::Follows(_))
+    }
+}
+
 impl SourceStanding {
     /// That of a task of which nothing is known yet. It holds the watermark back downstream.
     pub(crate) const UNKNOWN: Self = Self {

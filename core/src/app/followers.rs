@@ -63,7 +63,7 @@ pub(super) fn follow_orders(
     let mut orders: BTreeMap<ExecutorId, FollowOrder> = BTreeMap::new();
     let mut targets: BTreeMap<ProcessorId, EventTime> = BTreeMap::new();
     let mut followed = BTreeSet::new();
-    for (task, _) in clocks.iter().filter(|(_, clock)| matches!(clock, SourceClock::Follows(_))) {
+    for (task, _) in clocks.iter().filter(|(_, clock)| clock.follows()) {
         let target = *targets.entry(task.processor).or_insert_with(|| {
             let own = of(&BTreeSet::from([task.processor]));
             followed.insert(task.processor);

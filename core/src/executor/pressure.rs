@@ -15,7 +15,7 @@ use crate::limits::{
     PRESSURE_PARTS,
 };
 use crate::message::Message;
-use crate::pace::{LeadLimit, PaceOrder, PaceReport, SourceClock, SourceStanding, StatePressure};
+use crate::pace::{LeadLimit, PaceOrder, PaceReport, StatePressure};
 use crate::request::Place;
 use crate::time::{EventTime, Time};
 
@@ -128,9 +128,8 @@ impl<F: Faults> Executor<F> {
         }
         let PressureWatch { now, look_at, is_asked, pressure, sent, .. } = &self.pacing;
         // The app master keeps a report until another one takes it back.
-        let follows = |it: &SourceStanding| matches!(it.clock, SourceClock::Follows(_));
         let was_wanted = sent.as_ref().is_some_and(|(_, sent)| {
-            sent.pressure.is_some() || sent.sources.iter().any(|(_, _, it)| follows(it))
+            sent.pressure.is_some() || sent.sources.iter().any(|(_, _, it)| it.clock.follows())
         });
         let is_wanted = *is_asked || pressure.is_some() || has_follower || was_wanted;
         if has_news || (is_wanted && now >= look_at) {

@@ -65,14 +65,11 @@ impl<F: Faults> Task<F> {
 
     /// True for a source that has no active partition, and so follows other tasks.
     pub(crate) fn follows(&self) -> bool {
-        self.is_source
-            && self.phase == RunState::Running
-            && matches!(self.logic.source_clock(), SourceClock::Follows(_))
+        self.is_source && self.phase == RunState::Running && self.logic.source_clock().follows()
     }
 
     fn has_unreported_clock(&self) -> bool {
-        let has_followed = matches!(self.pace.reported, SourceClock::Follows(_));
-        (self.pace.report_every.is_some() || has_followed || self.follows())
+        (self.pace.report_every.is_some() || self.pace.reported.follows() || self.follows())
             && self.logic.source_clock() != self.pace.reported
     }
 

@@ -63,9 +63,9 @@ pub struct PartitionClocks {
     /// The source has read everything that came before it was opened.
     is_caught_up: bool,
     current: EventTime,
-    /// No partition takes part.
-    follows: bool,
-    /// How far the watermark may go then.
+    /// The lowest watermark of the partitions that took part at the last look; none if none did.
+    candidate: Option<EventTime>,
+    /// How far the watermark may go without a candidate.
     target: EventTime,
     /// How far the machine's clock has moved the watermark in a silence.
     advanced: EventTime,
@@ -118,7 +118,7 @@ impl PartitionClocks {
             were_idle: Vec::new(),
             is_caught_up: false,
             current: EventTime::MIN,
-            follows: false,
+            candidate: Some(EventTime::MIN),
             target: EventTime::MIN,
             advanced: EventTime::MIN,
             pending: None,
@@ -312,7 +312,7 @@ impl PartitionClocks {
     pub fn next_step(&self, now: Time) -> Option<Time> {
         match self.arrival {
             Some(arrival) => Some(now + arrival.next_step()),
-            None if self.follows => self.silence.next_step(now),
+            None if self.follows() => self.silence.next_step(now),
             None => None,
         }
     }
@@ -417,7 +417,7 @@ impl PartitionClocks {
     #[must_use]
     pub fn latest(&self, partition: u32) -> Option<EventTime> {
         let maximum = self.time_of(*self.maxima.get(partition as usize)?);
-        let goes_on = self.follows && self.advanced > EventTime::MIN;
+        let goes_on = self.follows() && self.advanced > EventTime::MIN;
         let reached = match self.watermarks.strategy {
             Strategy::Monotonic => self.advanced,
             Strategy::Bounded(lateness) => self.advanced + lateness,

@@ -33,8 +33,12 @@ impl PartitionClocks {
         self.target = target;
     }
 
-    /// The lowest watermark of the partitions that take part; none if no partition does.
-    pub(crate) fn candidate(&self) -> Option<EventTime> {
+    /// The lowest watermark of the partitions that took part at the last [`Self::watermark`].
+    pub(crate) const fn candidate(&self) -> Option<EventTime> {
+        self.candidate
+    }
+
+    fn lowest_participant(&self) -> Option<EventTime> {
         let lowest = match self.arrival {
             None => self.confirmed(self.participants().map(|(_, watermark)| watermark).min()?),
             // This also holds for partitions that appear later.
@@ -46,7 +50,7 @@ impl PartitionClocks {
 
     /// True if no partition took part at the last [`Self::watermark`].
     pub(crate) const fn follows(&self) -> bool {
-        self.follows
+        self.candidate.is_none()
     }
 
     /// The highest watermark that any of its own records has given, or the machine's clock.
@@ -73,8 +77,8 @@ impl PartitionClocks {
         is_read_through: &dyn Fn(u32) -> bool,
     ) -> Option<EventTime> {
         self.fall_idle(now);
-        let candidate = self.candidate();
-        self.follows = candidate.is_none();
+        let candidate = self.lowest_participant();
+        self.candidate = candidate;
         let mut reached = self.lowest_silent(&[]).into_iter().chain(candidate).min();
         if (self.ignores_answers || self.unanswered(is_read_through).is_none())
             && let Some(PendingWatermark { at, by_silence, partitions, .. }) = self.pending.take()
@@ -90,13 +94,14 @@ impl PartitionClocks {
     }
 
     /// Chooses the next watermark if silent partitions hold it back, and returns these. The source
-    /// has to find out what they hold. None while an earlier answer is missing.
+    /// has to find out what they hold. None while an earlier answer is missing. Call it after
+    /// [`Self::watermark`].
     pub(crate) fn ask(&mut self, now: Time) -> Option<&[u32]> {
         if self.pending.is_some() {
             return None;
         }
         let by_silence = self.time_in_silence(now);
-        let at = self.candidate().unwrap_or_else(|| self.target.max(by_silence));
+        let at = self.candidate.unwrap_or_else(|| self.target.max(by_silence));
         if at <= self.current {
             return None;
         }
@@ -125,7 +130,7 @@ impl PartitionClocks {
 
     /// How far event time has continued with the machine's clock since all partitions are silent.
     fn time_in_silence(&self, now: Time) -> EventTime {
-        let passed = self.silence.passed(now).filter(|_| self.follows);
+        let passed = self.silence.passed(now).filter(|_| self.follows());
         let begin = passed.map(|_| self.highest_read()).filter(|begin| *begin > EventTime::MIN);
         begin.zip(passed).map_or(EventTime::MIN, |(begin, passed)| (begin + passed).min(LAST))
     }

@@ -19,12 +19,10 @@ use crate::time::{EventTime, Time};
 
 /// What followers need to know of these clocks.
 pub(super) fn clock_of(clocks: &PartitionClocks) -> SourceClock {
-    if clocks.follows() {
-        SourceClock::Follows(clocks.highest())
-    } else if clocks.has_watermarks() {
-        SourceClock::Active(clocks.candidate().unwrap_or(EventTime::MIN))
-    } else {
-        SourceClock::NoWatermarks
+    match clocks.candidate() {
+        None => SourceClock::Follows(clocks.highest()),
+        Some(candidate) if clocks.has_watermarks() => SourceClock::Active(candidate),
+        Some(_) => SourceClock::NoWatermarks,
     }
 }
 
@@ -35,7 +33,7 @@ impl<S: Source, P: Push<S::Out>> SourceLogic<S, P> {
 
     pub(super) fn own_standing(&mut self) -> SourceStanding {
         let (is_loaded, sent) = (self.next.outputs().is_loaded(), self.next.outputs().clock());
-        let (clock, follows) = (self.clock, matches!(self.clock, SourceClock::Follows(_)));
+        let (clock, follows) = (self.clock, self.clock.follows());
         let is_starved = self.pacer.is_starved() && !follows;
         let Some(clocks) = self.next.clocks().filter(|clocks| clocks.has_watermarks()) else {
             // Event time waits for the end of a table. An endless source never gets there.
