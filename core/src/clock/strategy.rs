@@ -220,7 +220,8 @@ impl Watermarks {
     ///   reported the partition's end offset. The source gets that offset every two seconds, so
     ///   choose a longer `span`.
     /// - The watermark passes an idle partition only after the source has asked for its records,
-    ///   and has read them. So while a server does not answer, results wait.
+    ///   and has read them. So while a server of files or of Kafka does not answer, results wait.
+    ///   PostgreSQL and the kit count as read while they are connected and get nothing.
     /// - When an idle partition gets records again, it counts for the watermark again. Such a
     ///   record is late only if one that is later by more than the bound was written before it.
     /// - When a job resumes, after a failure or as a new version, records may have arrived in the
