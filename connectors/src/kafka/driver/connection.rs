@@ -114,8 +114,17 @@ fn topic_id(said: &str) -> Option<(&str, &str)> {
 
 pub(super) type RdConsumer = BaseConsumer<ConsumerEvents>;
 
+/// The empty settings of a client.
+pub(super) fn client_config() -> ClientConfig {
+    // A client can still be shutting down when the program exits. If librdkafka starts OpenSSL,
+    // that frees its memory at the exit, under the client. This call starts it without doing so.
+    #[cfg(feature = "kafka-tls")]
+    openssl_sys::init();
+    ClientConfig::new()
+}
+
 pub(super) fn client(settings: &ClientSettings) -> Result<RdConsumer, KafkaError> {
-    let mut config = ClientConfig::new();
+    let mut config = client_config();
     for (name, value) in settings.iter() {
         config.set(name, value);
     }

@@ -46,6 +46,8 @@ pub(super) fn read_settings(
 /// Converts the settings, which `get` returns by name.
 fn settings<'a>(get: impl Fn(&str) -> Option<&'a str>) -> TopicSettings {
     let time = |name| get(name).and_then(|value| value.parse::<i64>().ok());
+    let deletes = get("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+    let retention_ms = time("retention.ms").filter(|ms| deletes && *ms >= 0);
     // Before Kafka 3.6 one setting limits both directions. Later brokers still have it, with a
     // default that excludes nothing.
     let both = time("message.timestamp.difference.max.ms");
@@ -57,6 +59,7 @@ fn settings<'a>(get: impl Fn(&str) -> Option<&'a str>) -> TopicSettings {
         is_compacted: get("cleanup.policy").is_some_and(|policy| policy.contains("compact")),
         ahead_ms_max: time("message.timestamp.after.max.ms").filter(|_| counts),
         behind_ms_max: time("message.timestamp.before.max.ms").filter(|_| counts),
+        retention_ms: retention_ms.filter(|_| counts),
     }
 }
 
@@ -107,14 +110,18 @@ mod tests {
             ("message.timestamp.after.max.ms", "3600000"),
             ("message.timestamp.before.max.ms", never),
             ("message.timestamp.type", "CreateTime"),
+            ("retention.ms", "604800000"),
         ];
         let expected = TopicSettings {
             batch_bytes_max: Some(1_048_588),
             is_compacted: true,
             ahead_ms_max: Some(3_600_000),
             behind_ms_max: None,
+            retention_ms: Some(604_800_000),
         };
         assert_eq!(of(&new), expected);
+        assert_eq!(of(&[("cleanup.policy", "compact"), new[5]]).retention_ms, None);
+        assert_eq!(of(&[("retention.ms", "-1")]).retention_ms, None);
         let old =
             of(&[("message.timestamp.difference.max.ms", "5000"), ("cleanup.policy", "delete")]);
         assert_eq!((old.ahead_ms_max, old.behind_ms_max), (Some(5_000), Some(5_000)));

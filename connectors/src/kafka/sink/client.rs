@@ -9,7 +9,7 @@ use gear_core::api::sink::SinkContext;
 use gear_core::backoff::Backoff;
 use gear_core::effect::{Blob, IoError, IoErrorKind, IoRequest};
 use gear_core::flow::chain::push::Meta;
-use gear_core::time::Time;
+use gear_core::time::{EventTime, Time};
 
 use super::command::{Command, Reply, SERVICE, Values, encode};
 use super::segment::{Outgoing, append};
@@ -212,7 +212,9 @@ impl<T: Record> Client<T> {
     #[inline]
     pub(super) fn write(&mut self, meta: Meta, view: T::View<'_>, cx: &mut SinkContext<'_>) {
         let topic = self.topic();
-        self.record.clear(meta.at, self.partitions);
+        // Without a time, the record gets that at which it is sent, and so its whole retention.
+        let at = if topic.deletes_soon(meta.at, cx.wall) { EventTime::MAX } else { meta.at };
+        self.record.clear(at, self.partitions);
         (self.fill)(view, &mut self.record);
         if self.clamps {
             self.record.map_timestamp(|at| topic.clamp(at, cx.wall));

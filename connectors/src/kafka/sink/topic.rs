@@ -27,6 +27,8 @@ pub struct TopicSettings {
     pub ahead_ms_max: Option<i64>,
     /// `message.timestamp.before.max.ms`: how far it may be behind.
     pub behind_ms_max: Option<i64>,
+    /// `retention.ms`: at which age of its time a record is deleted. `None` if it never is.
+    pub retention_ms: Option<i64>,
 }
 
 /// The description of a topic.
@@ -111,6 +113,13 @@ impl Topic {
         let first = behind_ms_max.map_or(i64::MIN, |it| millis(now).saturating_sub(within(it)));
         let last = ahead_ms_max.map_or(i64::MAX, |it| millis(now).saturating_add(within(it)));
         (first, last)
+    }
+
+    /// True if a record with this time would have less than a tenth of its retention left.
+    #[inline]
+    pub(super) fn deletes_soon(&self, at: EventTime, now: WallTime) -> bool {
+        let age = millis(now).saturating_sub(at.0.div_euclid(1_000));
+        at.0 >= 0 && self.settings.retention_ms.is_some_and(|kept| age > kept - kept / 10)
     }
 
     /// The closest time that the topic certainly accepts.
@@ -231,6 +240,15 @@ mod tests {
         assert!(refusal(&astray).unwrap().contains("partition 4, but the topic has only 4"));
         astray.partition(3);
         assert_eq!(refusal(&astray), None);
+    }
+
+    #[test]
+    fn a_time_is_too_old_when_little_of_its_retention_is_left() {
+        let kept = |retention_ms| topic(TopicSettings { retention_ms, ..TopicSettings::default() });
+        let ago = |minutes: i64| EventTime(NOW.0 - minutes * 60_000_000);
+        let found = [0, 53, 55, 500].map(|it| kept(Some(HOUR_MS)).deletes_soon(ago(it), NOW));
+        assert_eq!(found, [false, false, true, true]);
+        assert!(!kept(None).deletes_soon(ago(500), NOW));
     }
 
     #[test]

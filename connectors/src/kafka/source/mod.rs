@@ -222,8 +222,8 @@ impl<S: Shape, F: Faults> KafkaSource<S, F> {
         self
     }
 
-    /// Reads up to where the partitions end when the job starts, and then stops. Without
-    /// [`Self::read_uncommitted`], a partition ends before its first open transaction.
+    /// Reads up to where the partitions end when the job starts, and then stops. It waits for the
+    /// transactions that are open then, because committed records can follow their first ones.
     #[must_use]
     pub const fn until_end(mut self) -> Self {
         self.plan.until_end = true;

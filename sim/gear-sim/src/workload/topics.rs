@@ -131,7 +131,9 @@ impl Topics {
     fn fill(&self, cluster: &ModelCluster, number: usize, rows: &Rows, partition: usize) {
         let mut random = Part::Transactions.random(self.seed ^ mix(partition as u64));
         let entries = &rows.partitions[partition].entries;
-        cluster.with(&topic(number), partition as u32, |log| fill(log, entries, &mut random));
+        cluster.with(&topic(number), partition as u32, |log| {
+            fill(log, entries, self.grows, &mut random)
+        });
     }
 
     /// Adds a partition to the input. False if there are no more to add.
@@ -415,8 +417,8 @@ pub(crate) fn value(entry: &Entry) -> Vec<u8> {
 
 /// Fills a log as real producers do: with and without transactions, with aborted transactions in
 /// between, with records that were compacted away, and sometimes with a transaction at the end that
-/// never ends.
-fn fill(log: &mut Log, entries: &[Entry], random: &mut Random) {
+/// never ends, if `may_hang`. A source that reads to the end would wait for that one.
+fn fill(log: &mut Log, entries: &[Entry], may_hang: bool, random: &mut Random) {
     let record = |value| ModelRecord { value: Some(value), timestamp: 1, ..ModelRecord::default() };
     let unseen = || record(encode(&(UNSEEN, 0, 0, String::new())));
     let mut begun = FOREIGN;
@@ -452,7 +454,11 @@ fn fill(log: &mut Log, entries: &[Entry], random: &mut Random) {
         }
     }
     if random.permille(200) {
-        log.append(unseen(), Some(begin()));
+        let transaction = begin();
+        log.append(unseen(), Some(transaction));
+        if !may_hang {
+            log.end_transaction(transaction, false);
+        }
     }
 }
 

@@ -106,7 +106,7 @@ fn a_time_is_exactly_the_first_record_at_or_after_it() {
 }
 
 #[test]
-fn it_ends_behind_aborted_transactions_and_before_open_ones() {
+fn it_ends_behind_aborted_transactions_and_waits_for_open_ones() {
     let services = lease(TEST_MAX);
     let topic = fresh_topic(&services, 2, &[]);
     let writer = Writer::new(&services);
@@ -116,14 +116,15 @@ fn it_ends_behind_aborted_transactions_and_before_open_ones() {
     transactions.in_transaction(&topic, 1, "committed", true);
     let open = Writer::transactional(&services, &format!("{topic}-open"));
     open.begin(&topic, 1, "open");
-    let began = Instant::now();
+    writer.send(&topic, 1, "behind", 1);
     let mut task = Task::new(source(&services, &topic).until_end());
-    task.read_to_end();
-    assert!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
-    let expected: BTreeMap<i32, Vec<String>> =
-        [(0, vec!["a".into()]), (1, vec!["committed".into()])].into();
-    assert_eq!(task.by_partition(), expected);
+    task.until(|task| task.records.len() == 2);
+    writer.send(&topic, 1, "too new", 1);
     open.abort();
+    task.read_to_end();
+    let expected: BTreeMap<i32, Vec<String>> =
+        [(0, vec!["a".into()]), (1, vec!["committed".into(), "behind".into()])].into();
+    assert_eq!(task.by_partition(), expected);
 }
 
 #[test]

@@ -548,7 +548,7 @@ pub(super) fn address(settings: &Values) -> &str {
 }
 
 pub(super) fn config(settings: &Values) -> ClientConfig {
-    let mut config = ClientConfig::new();
+    let mut config = super::connection::client_config();
     for (name, value) in settings {
         config.set(name, value);
     }

@@ -71,6 +71,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             // The requests to the old client remain without an answer.
             self.consumer = None;
             self.ends.drop_client();
+            self.last_ends.drop_client();
             self.discovering = false;
             self.offset_request.wanted.extend(self.offset_request.asked.take().unwrap_or_default());
             self.look_again(now);

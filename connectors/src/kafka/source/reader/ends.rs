@@ -1,5 +1,6 @@
 //! Finds out where partitions end now, for
-//! [`Source::ask_for_ends`](gear_core::api::source::Source::ask_for_ends).
+//! [`Source::ask_for_ends`](gear_core::api::source::Source::ask_for_ends), and for a source that
+//! reads to the end.
 //!
 //! The requests have a client of their own. A broker answers the requests of a connection in turn,
 //! so on that of the consumer they would wait behind a fetch that finds no records.
@@ -13,14 +14,14 @@ use super::{BACK_OFF, KafkaReader, POLL};
 use crate::faults::Faults;
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::{Consumer, Event, FoundOffset, OffsetSpec, Request};
-use crate::kafka::source::part::State;
-use crate::kafka::source::{Shape, consumers};
+use crate::kafka::source::part::{Part, State};
+use crate::kafka::source::{Plan, Shape, consumers};
 
 /// A broker nearby answers sooner than the reader usually polls, and paused sources may wait for
 /// that. So it polls at this interval, for this long after a request.
 const QUICK_POLL: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(5));
 
-/// The partitions whose ends the engine wants to know.
+/// The partitions whose ends the engine or the reader wants to know.
 #[derive(Default)]
 pub(super) struct EndRequests {
     /// Made for the first request, because many tasks never have one.
@@ -107,46 +108,88 @@ impl EndRequests {
         }
         error
     }
+
+    /// Takes the answers that have come, and asks for the ends that are still unknown. Returns the
+    /// last error.
+    fn request(
+        &mut self,
+        parts: &[Part],
+        plan: &Plan,
+        cx: &mut SourceContext<'_>,
+    ) -> Option<KafkaError> {
+        let mut error = self.listen(cx.now);
+        if !self.sent.is_empty() || cx.now < self.at || self.is_answered() {
+            return error;
+        }
+        if self.client.is_none() {
+            // Records count that an open transaction hides, because they are written already.
+            let client = plan.settings().map_err(KafkaError::from).and_then(|mut settings| {
+                settings.set("isolation.level", "read_uncommitted");
+                consumers(cx.files)?.consumer(&settings)
+            });
+            self.client = client.map_err(|it| error = Some(it)).ok();
+        }
+        let Some(client) = &mut self.client else {
+            self.fail(cx.now);
+            return error;
+        };
+        let unknown = self.ends.iter().filter(|(_, end)| end.is_none()).map(|(it, _)| *it);
+        let (later, present): (Vec<_>, Vec<_>) =
+            unknown.partition(|number| matches!(parts[*number].state, State::Later(_)));
+        let of = |number: &usize| parts[*number].partition.clone();
+        self.sent_at = cx.now;
+        if !later.is_empty() {
+            client.ask(Request::Topics(later.iter().map(|it| of(it).topic).collect()));
+            self.sent.push_back(later);
+        }
+        if !present.is_empty() {
+            let partitions = present.iter().map(of).collect();
+            client.ask(Request::Offsets(vec![(OffsetSpec::Latest, partitions)]));
+            self.sent.push_back(present);
+        }
+        error
+    }
+
+    fn is_answered(&self) -> bool {
+        self.ends.values().all(Option::is_some)
+    }
+
+    /// Asks for the end of one more partition.
+    pub(super) fn add(&mut self, number: usize) {
+        self.ends.insert(number, None);
+    }
+
+    /// True if the end of this partition is wanted, and not known yet.
+    pub(super) fn awaits(&self, number: usize) -> bool {
+        self.ends.get(&number) == Some(&None)
+    }
+
+    /// True until the brokers have answered, or have failed to.
+    pub(super) fn is_first_try(&self) -> bool {
+        self.failures == 0 && !self.is_answered()
+    }
 }
 
 impl<S: Shape, F: Faults> KafkaReader<S, F> {
     /// Takes the answers that have come, and asks for the ends that are still unknown.
     pub(super) fn request_ends(&mut self, cx: &mut SourceContext<'_>) {
+        if !self.last_ends.is_answered() {
+            if let Some(error) = self.last_ends.request(&self.parts, &self.plan, cx) {
+                self.warn(&error, cx.now);
+            }
+            if self.last_ends.is_answered() {
+                self.last_ends.drop_client();
+            }
+        }
         self.ends.ends.retain(|number, _| self.parts.get(*number).is_some_and(|it| !it.done));
-        if self.ends.ends.values().all(Option::is_some) {
+        if self.ends.is_answered() {
             return;
         }
-        if let Some(error) = self.ends.listen(cx.now) {
+        if let Some(error) = self.ends.request(&self.parts, &self.plan, cx) {
             self.warn(&error, cx.now);
         }
         if self.misses_partitions() {
             self.discover_at = cx.now;
-        }
-        if !self.ends.sent.is_empty() || cx.now < self.ends.at {
-            return;
-        }
-        if self.ends.client.is_none() {
-            // Records count that an open transaction hides, because they are written already.
-            let client = self.plan.settings().map_err(KafkaError::from).and_then(|mut settings| {
-                settings.set("isolation.level", "read_uncommitted");
-                consumers(cx.files)?.consumer(&settings)
-            });
-            self.ends.client = client.inspect_err(|error| self.warn(error, cx.now)).ok();
-        }
-        let Some(client) = &mut self.ends.client else { return self.ends.fail(cx.now) };
-        let unknown = self.ends.ends.iter().filter(|(_, end)| end.is_none()).map(|(it, _)| *it);
-        let (later, present): (Vec<_>, Vec<_>) =
-            unknown.partition(|number| matches!(self.parts[*number].state, State::Later(_)));
-        let of = |number: &usize| self.parts[*number].partition.clone();
-        self.ends.sent_at = cx.now;
-        if !later.is_empty() {
-            client.ask(Request::Topics(later.iter().map(|it| of(it).topic).collect()));
-            self.ends.sent.push_back(later);
-        }
-        if !present.is_empty() {
-            let partitions = present.iter().map(of).collect();
-            client.ask(Request::Offsets(vec![(OffsetSpec::Latest, partitions)]));
-            self.ends.sent.push_back(present);
         }
     }
 

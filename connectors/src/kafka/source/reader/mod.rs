@@ -71,6 +71,9 @@ pub struct KafkaReader<S: Shape, F: Faults = NoFaults> {
     round: u64,
     offset_request: OffsetRequest,
     ends: EndRequests,
+    /// Where a source that reads to the end stops. The consumer would name the first record of an
+    /// open transaction, although committed records can follow that.
+    last_ends: EndRequests,
     discover_at: Time,
     discovering: bool,
     /// Events to return before the next record.
@@ -121,6 +124,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             round: 0,
             offset_request: OffsetRequest::default(),
             ends: EndRequests::default(),
+            last_ends: EndRequests::default(),
             discover_at: Time::ZERO,
             discovering: false,
             pending: VecDeque::new(),
@@ -156,6 +160,9 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
             _ if part.done => {}
             _ => {
                 self.offset_request.wanted.insert(number);
+                if self.plan.until_end && self.plan.committed {
+                    self.last_ends.add(number);
+                }
             }
         }
         part.state = match part.state {
@@ -342,6 +349,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
         if offset_request.asked.is_none()
             && !offset_request.wanted.is_empty()
             && now >= offset_request.at
+            && !self.last_ends.is_first_try()
         {
             let asked: Vec<_> = std::mem::take(&mut offset_request.wanted).into_iter().collect();
             let of: Vec<_> = asked.iter().map(|it| self.parts[*it].partition.clone()).collect();
@@ -385,6 +393,7 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
                     self.access.works();
                     self.reached(number as usize, offset);
                     let awaited = self.ends.answer(number as usize);
+                    let awaited = awaited.or(self.last_ends.answer(number as usize));
                     let part = self.parts.get_mut(number as usize);
                     self.notices.extend(part.and_then(|part| part.warn_if_hidden(offset, awaited)));
                 }
@@ -529,10 +538,12 @@ impl<S: Shape, F: Faults> KafkaReader<S, F> {
                 part.missing_since.get_or_insert(now);
                 Ok(false)
             }
+            Ok(_) if self.last_ends.awaits(number) => Ok(false),
             Ok(Decision { mut progress, from: _, verify, notice, is_given_up }) => {
                 // After a change of the job, a source that used to read to the end may now read
                 // without one.
-                progress.end = until_end.then(|| progress.end.unwrap_or(bounds.high));
+                let last = self.last_ends.answer(number).unwrap_or(0).max(bounds.high);
+                progress.end = until_end.then(|| progress.end.unwrap_or(last));
                 let at_end = progress.end.is_some_and(|end| progress.next >= end);
                 part.is_beyond = progress.next > bounds.high;
                 if !part.is_beyond {

@@ -468,7 +468,7 @@ fn it_ends_where_the_partitions_ended_at_the_start() {
         }
         task.crash().unwrap();
         assert!(task.drain().unwrap(), "seed {seed}");
-        let expected = [("t#0", vec!["a", "b"]), ("t#1", vec!["c"])];
+        let expected = [("t#0", vec!["a", "b"]), ("t#1", vec!["c", "later"])];
         let expected = expected.map(|(name, values)| {
             (name.to_owned(), values.into_iter().map(str::to_owned).collect::<Vec<_>>())
         });
