@@ -1,5 +1,6 @@
 //! Lists the patterns of a source that follows files.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use gear_core::api::{FileInfo, Files};
@@ -60,6 +61,8 @@ pub(crate) struct Lister {
     found: (Vec<FileInfo>, String),
     /// The pattern to list next.
     next: usize,
+    /// The patterns that are folders, and have had files.
+    folders: BTreeSet<usize>,
 }
 
 impl Lister {
@@ -97,10 +100,20 @@ impl Lister {
         }
         while let Some(pattern) = patterns.get(self.next) {
             match files.list_soon(pattern) {
-                Ok(Some(listed)) => self.found.0.extend(listed),
+                Ok(Some(listed)) => {
+                    // An object store has no folders, only names with a common beginning.
+                    if listed.iter().any(|file| file.path != *pattern) && !is_object(pattern) {
+                        self.folders.insert(self.next);
+                    }
+                    self.found.0.extend(listed);
+                }
                 Ok(None) => {
                     self.at = now + LIST_POLL;
                     return None;
+                }
+                // Its disk may be away, with files that must not be late when it is back.
+                Err(error) if is_missing(&error) && self.folders.contains(&self.next) => {
+                    self.found.1 = format!("{pattern} is gone; event time waits until it is back");
                 }
                 Err(error) if is_missing(&error) => {}
                 Err(error) if error.kind == IoErrorKind::Unavailable => {
@@ -197,5 +210,26 @@ mod tests {
             assert_eq!(lister.has_answered(), is_readable);
             assert_eq!(lister.next_due(), now + LIST_EVERY, "it does not list without a pause");
         }
+    }
+
+    #[test]
+    fn a_folder_that_is_away_is_not_taken_for_an_empty_one() {
+        let room = tempfile::tempdir().unwrap();
+        let [folder, away] = ["in", "away"].map(|name| room.path().join(name));
+        let (mut lister, patterns) = (Lister::default(), [folder.display().to_string()]);
+        let mut is_answered = || {
+            lister.ask();
+            let (now, mut files) = (lister.next_due(), crate::os::OsFiles::default());
+            lister.list(&patterns, now, &mut files, &mut Warnings::default());
+            lister.has_answered()
+        };
+        assert!(is_answered(), "it has never been there");
+        std::fs::create_dir(&folder).unwrap();
+        std::fs::write(folder.join("a.txt"), "a").unwrap();
+        assert!(is_answered());
+        std::fs::rename(&folder, &away).unwrap();
+        assert!(!is_answered());
+        std::fs::rename(&away, &folder).unwrap();
+        assert!(is_answered());
     }
 }
