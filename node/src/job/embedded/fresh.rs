@@ -142,12 +142,13 @@ fn is_own(name: &str) -> bool {
     let is_number =
         |text: &str| !text.is_empty() && text.bytes().all(|digit| digit.is_ascii_digit());
     // A task calls its objects `t<term>-a<attempt>-e<epoch>`. Those of a sink end with one more
-    // number, a part of the quarantine has `-p<number>` too, and the oldest ones have no attempt.
+    // number, a part of the quarantine has `-p<number>` too, a merged one has `-m<number>`, and the
+    // oldest ones have no attempt.
     let last = name.rsplit('/').next().and_then(|last| last.strip_prefix('t'));
     let parts = last.and_then(|last| last.split_once("-e"));
     number_of(name).is_some()
         || parts.is_some_and(|(by, epoch)| {
-            let by = by.split("-a").flat_map(|it| it.split("-p"));
+            let by = by.split("-a").flat_map(|it| it.split("-p")).flat_map(|it| it.split("-m"));
             by.chain(epoch.split('-')).all(is_number)
         })
 }
@@ -227,6 +228,7 @@ mod tests {
             "log/0000000012",
             "output/out-0/t0000000001-a1-e0000000004-17",
             "quarantine/lines-3/t0000000001-a0-e0000000002",
+            "quarantine/lines-3/t0000000001-m0-e0000000003",
             "state/count.by-word-0/t0000000001-a1-e0000000004",
             "state/count-0/t0000000001-e0000000004",
         ];
