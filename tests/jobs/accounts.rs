@@ -70,6 +70,7 @@ where
             assert!(mended >= 2 || next >= 0, "{} is overdrawn", it.account);
             *balance = next;
         })
+        .only_at_end()
         .sink("balances", files::json("balances"));
 }
 

@@ -38,9 +38,12 @@ fn job(app: &mut App<Options>) -> Result<()> {
         let seconds = visits.clone().map(name, |visit| (visit.user, visit.second));
         seconds.key_by(|(user, _)| user.clone())
     };
-    users().count("count").sink("1", blackhole::sink());
-    users().reduce("last", |_, last| last).sink("2", blackhole::sink());
-    users().distinct_count("distinct", |visit| visit.second).sink("3", blackhole::sink());
+    users().count("count").only_at_end().sink("1", blackhole::sink());
+    users().reduce("last", |_, last| last).only_at_end().sink("2", blackhole::sink());
+    users()
+        .distinct_count("distinct", |visit| visit.second)
+        .only_at_end()
+        .sink("3", blackhole::sink());
     users().window(Tumbling::of(minutes(1))).count("minutes").sink("4", blackhole::sink());
     seconds("a").window(Tumbling::of(hours(1))).gather("hours").sink("5", blackhole::sink());
     let sessions = seconds("g").window(Session::gap(minutes(1)));
@@ -55,7 +58,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
     let known = visits.clone().with_table(rows).without_waiting();
     known.filter("known", |visit, all| all.contains_key(&visit.user)).sink("11", blackhole::sink());
     let odd = visits.clone().key_by(|visit| Odd(visit.second));
-    odd.count("odd").sink("12", blackhole::sink());
+    odd.count("odd").only_at_end().sink("12", blackhole::sink());
     Ok(())
 }
 

@@ -264,17 +264,11 @@ fn processors_in_wrong_places_are_refused() {
 #[test]
 fn what_nobody_can_have_meant_is_warned_of() {
     let mut graph = words();
-    graph.processors[1].outputs.extend([
-        port("odd", "str"),
-        port("late", "str"),
-        port("side", "()"),
-    ]);
     graph.processors[2].parallelism = 3;
     graph.processors.push(processor("loose", Kind::Source, 1));
     graph.processors[3].outputs.clear();
     assert_eq!(validate(&graph), Ok(()));
     let expected = [
-        GraphWarning::UnreadOutput { uid: "count".into(), output: "odd".into() },
         GraphWarning::IdleTasks { uid: "print".into(), parallelism: 3 },
         GraphWarning::NoOutput { uid: "loose".into(), kind: Kind::Source },
     ];

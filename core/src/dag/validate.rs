@@ -236,17 +236,9 @@ pub enum GraphError {
     NoSink,
 }
 
-/// Something that can run, but that the author probably did not intend.
+/// Something that the author probably did not intend, but that leaves the results right.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GraphWarning {
-    /// An output that no edge reads.
-    #[error("output `{output}` of `{uid}` is not read: its records are dropped; end it in a sink")]
-    UnreadOutput {
-        /// The processor.
-        uid: String,
-        /// The port's name.
-        output: String,
-    },
     /// A source or an operator without an output.
     #[error("{kind} `{uid}` has no output, so its work is lost; end it in a sink, or remove it")]
     NoOutput {
@@ -278,173 +270,6 @@ pub enum GraphWarning {
         union: String,
         /// The stream without watermarks.
         without: String,
-    },
-    /// Keys that expire by the event time of a union of which one side has neither watermarks nor
-    /// an end.
-    #[error(
-        "`{operator}` forgets its keys by event time, and reads `{union}`, where that stands \
-         still: `{without}` has no watermarks and no end, so keys are kept, and values that wait \
-         for their expiry never come; call .watermarks(...) or .timed(...) after that source, too"
-    )]
-    NeverForgotten {
-        /// The operator with a time to live.
-        operator: String,
-        /// The union.
-        union: String,
-        /// The stream without watermarks.
-        without: String,
-    },
-    /// Keys that expire by the machine's clock, although the job sets event times.
-    #[error(
-        "`{operator}` forgets its keys by the machine's clock, and not by the event times that \
-         `{time}` sets, because the stream has no watermarks; call .timed(...) after the source \
-         instead of .event_time(...)"
-    )]
-    ForgottenByClock {
-        /// The operator with a time to live.
-        operator: String,
-        /// The operator that sets the event times.
-        time: String,
-    },
-    /// A time to live of zero.
-    #[error(
-        "`{operator}` forgets each key at once, because its time to live is 0; to keep keys, set a \
-         longer time, or leave .time_to_live(...) out"
-    )]
-    ForgottenAtOnce {
-        /// The operator with the time to live.
-        operator: String,
-    },
-    /// Event times that are set behind the watermarks, which do not follow them.
-    #[error(
-        "`{operator}` sets event times, but the watermarks are computed before it and do not \
-         follow them, so windows may never emit a result; call .event_time(...) before \
-         .watermarks(...), or .timed(...) instead of both"
-    )]
-    TimeBehindWatermarks {
-        /// The operator that sets the event times.
-        operator: String,
-    },
-    /// Watermarks of records that have no event time.
-    #[error(
-        "the records of `{source_name}` have no event time, so its watermarks stand still, and \
-         windows give no result before the input ends; call .timed(...) instead of \
-         .watermarks(...), or take Watermarks::wall_clock()"
-    )]
-    NoEventTime {
-        /// The source.
-        source_name: String,
-    },
-    /// Event times in a stream whose records have the time at which they are read.
-    #[error(
-        "`{operator}` sets event times that do not count: with Watermarks::wall_clock(), a record \
-         has the time at which it is read; call .watermarks(...) instead of .timed(...), or choose \
-         other watermarks"
-    )]
-    TimeOfWallClock {
-        /// The operator that sets the event times.
-        operator: String,
-    },
-    /// An operator that needs event time, behind a source without watermarks and without an end.
-    #[error(
-        "`{operator}` waits for event time, which never moves: `{source_name}` has \
-         Watermarks::none() and no end, so final results never come, and keys are kept; take \
-         other watermarks there, such as Watermarks::bounded(...) or Watermarks::wall_clock()"
-    )]
-    TimeNeverMoves {
-        /// The operator that needs event time.
-        operator: String,
-        /// The source.
-        source_name: String,
-    },
-    /// An operator without a reader, which is not in the graph.
-    #[error(
-        "`{operator}` does not run, because nothing reads its output; end its stream with \
-         .sink(...)"
-    )]
-    LeftOut {
-        /// The operator.
-        operator: String,
-    },
-    /// An aggregate that waits for the end of a stream which has none.
-    #[error(
-        "`{aggregate}` emits its values at the end of the input, and `{source_name}` has no end; \
-         add .updates() for a value after each record, or put .window(...) or .time_to_live(...) \
-         before it"
-    )]
-    NeverEmitted {
-        /// The aggregate.
-        aggregate: String,
-        /// The source without an end.
-        source_name: String,
-    },
-    /// An aggregate over the results of windows that emit some of them more than once.
-    #[error(
-        "`{aggregate}` gets some results of `{window}` more than once, because that emits early \
-         results or corrections; if `{aggregate}` adds them up, call .key_by(...) with the key and \
-         the window, and .total(...) in its place; or call .firings() behind `{window}`, and \
-         .filter(...) to keep only those that are Firing::Last, which lack all corrections"
-    )]
-    RepeatedResults {
-        /// The aggregate.
-        aggregate: String,
-        /// The operator with the windows.
-        window: String,
-    },
-    /// An aggregate directly behind an operator whose results replace each other.
-    #[error(
-        "`{aggregate}` gets a new value of a key from `{table}` whenever that changes; if \
-         `{aggregate}` adds them up, the values before count, too; call .key_by(...) with the key \
-         of `{table}`, and .total(...) in its place, which takes the value before back"
-    )]
-    ReplacedValues {
-        /// The aggregate.
-        aggregate: String,
-        /// The operator whose results replace each other.
-        table: String,
-    },
-    /// A sink or an aggregate directly behind a broadcast.
-    #[error(
-        "`{operator}` gets as many copies of each record as there are tasks, because .broadcast() \
-         stands in front of it; leave that call out, or take .rebalance() to distribute the records"
-    )]
-    RepeatedRecords {
-        /// The sink or the aggregate.
-        operator: String,
-    },
-    /// Windows that are shorter than the distance between two.
-    #[error(
-        "`{window}` has gaps between its windows, and a record in a gap belongs to no window; \
-         unless you want that, write the longer time first: Sliding::of(size, slide)"
-    )]
-    WindowsWithGaps {
-        /// The operator with the windows.
-        window: String,
-    },
-    /// A total over records that are distributed among tasks before it gets them.
-    #[error(
-        "`{total}` takes the last record of a key for the newest, but the tasks of `{between}` get \
-         these records in turn, so one can overtake another; leave out .rebalance() or \
-         .set_parallelism(...) there"
-    )]
-    OvertakingRecords {
-        /// The total.
-        total: String,
-        /// The processor among whose tasks they are distributed.
-        between: String,
-    },
-    /// A total over early results or corrections of windows whose bounds follow from the records.
-    #[error(
-        "the windows of `{window}` change their bounds with their records, so a result does not \
-         replace the one before if the window is a part of the key of `{total}`; call .firings() \
-         behind `{window}`, and .filter(...) to keep only those that are Firing::Last, which lack \
-         all corrections"
-    )]
-    ChangingWindows {
-        /// The total.
-        total: String,
-        /// The operator with the windows.
-        window: String,
     },
     /// An operator inside a chain with a name that a processor must not have. Jobs with such names
     /// have always run, and another name would lock their quarantined records out of a replay.
@@ -493,15 +318,6 @@ pub fn warnings(graph: &Graph) -> Vec<GraphWarning> {
         }
         for operator in processor.operators.iter().filter(|name| !is_valid_name(name)) {
             warnings.push(GraphWarning::InvalidName { operator: operator.clone() });
-        }
-        let read: BTreeSet<u32> = graph.outputs_of(id).map(|(_, edge)| edge.output).collect();
-        for (number, port) in (0..).zip(&processor.outputs) {
-            // An operator without a side output declares one of `()`. Most jobs have no late
-            // records, and the quarantine keeps those that nothing reads.
-            if !read.contains(&number) && port.record != "()" && port.name != super::LATE_OUTPUT {
-                let output = port.name.clone();
-                warnings.push(GraphWarning::UnreadOutput { uid: uid.clone(), output });
-            }
         }
         let parallelism = processor.parallelism;
         if parallelism > 1 && has_idle_tasks(graph, id) {

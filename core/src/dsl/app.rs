@@ -16,8 +16,9 @@ use crate::api::record::{Meta, Record};
 use crate::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTask};
 use crate::api::source::{Advance, Partition, Source, SourceConnector, SourceContext};
 use crate::dag::{self, Graph, GraphError, GraphWarning, Kind};
-use crate::dsl::builder::{DraftProcessor, JobBuilder, JobError, SharedBuilder, left_out};
+use crate::dsl::builder::{DraftProcessor, JobBuilder, JobError, SharedBuilder};
 use crate::dsl::chain::FromSource;
+use crate::dsl::checks::{left_out, unread_outputs};
 use crate::dsl::model::{Model, ModelOp};
 use crate::dsl::sequential::OrderedSource;
 use crate::dsl::stand_ins::Replacer;
@@ -119,6 +120,7 @@ impl<O> App<O> {
             processor: id,
             // A test must not make a live source look like a batch, nor the other way round.
             is_bounded: SourceConnector::is_bounded(&*connector) && admin.is_bounded(),
+            is_endless: connector.is_endless(),
             has_timed_snapshot: connector.has_timed_snapshot(),
             has_watermarks: false,
             is_join_table: false,
@@ -137,6 +139,7 @@ impl<O> App<O> {
             parallelism: None,
             timed: false,
             has_times,
+            is_append_only: false,
             node,
         };
         drop(builder);
@@ -153,14 +156,21 @@ impl<O> App<O> {
     /// # Errors
     /// Every mistake that was found.
     pub fn finish(self) -> Result<Job, Vec<JobError>> {
+        self.finish_despite(|_| false)
+    }
+
+    /// As [`Self::finish`], for a simulator whose model knows what a job with some mistakes gives.
+    #[doc(hidden)]
+    pub fn finish_despite(self, is_meant: fn(&JobError) -> bool) -> Result<Job, Vec<JobError>> {
         let mut builder = self.builder.take();
         builder.prepare_tables();
         builder.prepare_sequential();
         builder.prepare_first_snapshots();
         builder.check_corrections();
+        builder.check_standing();
+        builder.check_ends();
         let mut errors = core::mem::take(&mut builder.errors);
         let mut own_warnings = core::mem::take(&mut builder.warnings);
-        own_warnings.append(&mut builder.never_emitted());
         let mut sources = core::mem::take(&mut builder.sources);
         for source in &mut sources {
             source.processor = builder.final_number(source.processor);
@@ -172,20 +182,21 @@ impl<O> App<O> {
         let states = builder.final_states();
         let (graph, factories) = builder.graph(&self.name, self.settings.key_groups);
         let left_out = left_out(&model, &given, &graph);
-        if let Err(mut found) = dag::validate(&graph) {
-            if !left_out.is_empty() && found.iter().any(is_missing) {
-                // What is missing are these operators, and not others that the author has to add.
-                found.retain(|error| !is_missing(error));
-                errors.extend(left_out.iter().cloned().map(JobError::LeftOut));
-            }
-            errors.extend(found.into_iter().map(JobError::from));
+        let mut found = dag::validate(&graph).err().unwrap_or_default();
+        if left_out.is_empty() && found.is_empty() {
+            errors.extend(unread_outputs(&model, &graph));
+        } else if !left_out.is_empty() {
+            // What is missing are these operators, and not others that the author has to add.
+            found.retain(|error| !is_missing(error));
         }
+        errors.extend(left_out.into_iter().map(JobError::LeftOut));
+        errors.extend(found.into_iter().map(JobError::from));
+        errors.retain(|error| !is_meant(error));
         if !errors.is_empty() {
             return Err(errors);
         }
         let mut warnings = dag::warnings(&graph);
         warnings.append(&mut own_warnings);
-        warnings.extend(left_out.into_iter().map(|operator| GraphWarning::LeftOut { operator }));
         Ok(Job { graph, factories, sources, sinks, states, model, warnings, records })
     }
 }
@@ -243,6 +254,8 @@ pub struct SourceInfo {
     pub name: String,
     /// True if it is known to end.
     pub is_bounded: bool,
+    /// True if it never ends, whatever a test reads in its place.
+    pub is_endless: bool,
     /// See [`SourceConnector::has_timed_snapshot`].
     pub has_timed_snapshot: bool,
     /// True if the job gives it watermarks.

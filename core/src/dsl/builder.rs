@@ -6,23 +6,20 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cell::RefCell;
-use core::sync::atomic::Ordering;
 
 use crate::api::operator::StateScope;
 use crate::api::record::{Record, type_name};
 use crate::collect::CollectMap;
 use crate::dag::{Edge, Graph, GraphWarning, Kind, Partitioner, Port, Processor, TABLE_INPUT};
 use crate::dsl::app::{RecordType, SinkInfo, SourceInfo};
+use crate::dsl::checks::StreamFacts;
 pub use crate::dsl::error::JobError;
 use crate::dsl::model::{Model, ModelNode, ModelOp};
 use crate::dsl::sequential::OrderedSource;
 use crate::dsl::stream::port;
 use crate::dsl::table::DraftTable;
 use crate::flow::logic::{Factory, Logic, TaskInfo};
-use crate::flow::operators::window::Spans;
-use crate::flow::operators::window::gaps::Bounds;
 use crate::id::ProcessorId;
-use crate::time::Duration;
 
 pub(crate) type SharedBuilder = Rc<RefCell<JobBuilder>>;
 
@@ -56,25 +53,12 @@ pub(crate) struct JobBuilder {
     pub(super) asking: Vec<String>,
     /// The processors that compare event times, also without watermarks.
     pub(super) time_readers: Vec<ProcessorId>,
-    half_timed: Vec<HalfTimed>,
-    /// The indexes in the model of streams whose event time does not move before they end.
-    standing: BTreeSet<usize>,
     /// The indexes in the model of the operators that set event times.
-    sets_times: BTreeSet<usize>,
-    /// The indexes of operators that emit the value of a key after each record, as far as the model
-    /// does not know what they do.
-    updating: BTreeSet<usize>,
+    pub(super) sets_times: BTreeSet<usize>,
+    pub(super) facts: StreamFacts,
     /// The names that the author has given to operators.
     pub(crate) given: BTreeSet<String>,
     names: BTreeSet<String>,
-}
-
-/// A union of which only one side has watermarks.
-struct HalfTimed {
-    /// Its index in the model.
-    union: usize,
-    /// The name of the stream without watermarks, and its index in the model.
-    without: (String, usize),
 }
 
 /// How records reach a processor.
@@ -119,6 +103,8 @@ pub(crate) struct DraftProcessor {
     pub(crate) timed: bool,
     /// Its records may have event times.
     pub(crate) has_times: bool,
+    /// The job has said that no record replaces another one for the next operator.
+    pub(crate) is_append_only: bool,
     /// The index of the stream in the model.
     pub(crate) node: (usize, u32),
 }
@@ -151,6 +137,7 @@ impl DraftProcessor {
             parallelism: None,
             timed: self.timed,
             has_times: self.has_times,
+            is_append_only: false,
             node: self.node,
         }
     }
@@ -225,9 +212,23 @@ impl JobBuilder {
         reads: String,
         op: ModelOp,
     ) -> (usize, u32) {
-        let node = ModelNode { name: name.to_string(), inputs, reads, op, dead_letters: None };
+        let name = name.to_string();
+        let node = ModelNode { name, inputs, reads, op, dead_letters: None, part_of: None };
         self.model.nodes.push(node);
         (self.model.nodes.len() - 1, 0)
+    }
+
+    /// Adds the node of a join whose deletions a further node takes out. That one has the `name`.
+    pub(crate) fn pairs_node(
+        &mut self,
+        name: &str,
+        inputs: Vec<(usize, u32)>,
+        reads: String,
+        join: ModelOp,
+    ) -> (usize, u32) {
+        let node = self.node(&[name, ".pairs"].concat(), inputs, reads, join);
+        self.model.nodes[node.0].part_of = Some(name.to_string());
+        node
     }
 
     /// Notes that an operator reads these records.
@@ -251,148 +252,6 @@ impl JobBuilder {
         let node = self.node(name, Vec::from([before.node]), type_name::<T>(), op);
         let draft = before.reader::<T>(self.reserve(), name.to_string(), upstream);
         DraftProcessor { operators: Vec::from([name.to_string()]), has_times, node, ..draft }
-    }
-
-    /// Notes that a union has watermarks only on one side: `without` is the other one.
-    pub(crate) fn note_half_timed(&mut self, union: (usize, u32), without: (String, usize)) {
-        self.half_timed.push(HalfTimed { union: union.0, without });
-    }
-
-    /// Refuses an operator that needs the event time of a stream, if that has none or never moves.
-    /// A join is also refused if its own second input has none: it would find no partners.
-    pub(crate) fn check_time(&mut self, name: &str, stream: &DraftProcessor, is_join: bool) {
-        if !stream.timed {
-            self.errors.push(JobError::WindowWithoutTime(name.to_string()));
-        }
-        let before = self.and_before(stream.node.0);
-        for HalfTimed { union, without } in &self.half_timed {
-            if !before.contains(union) {
-                continue;
-            }
-            let is_endless = self.endless_source(without.1).is_some();
-            let is_refused = is_endless || is_join && *union == stream.node.0;
-            let (window, without) = (name.to_string(), without.0.clone());
-            let union = self.model.nodes[*union].name.clone();
-            if is_refused {
-                self.errors.push(JobError::HalfTimed { window, union, without });
-            } else {
-                self.warnings.push(GraphWarning::HalfTimed { window, union, without });
-            }
-        }
-        self.check_standing(name, stream);
-    }
-
-    /// Notes that the event time of a stream does not move before the stream ends.
-    pub(crate) fn note_standing(&mut self, stream: (usize, u32)) {
-        self.standing.insert(stream.0);
-    }
-
-    /// Warns about an operator that waits for an event time which never moves. It may still be of
-    /// use, for example with early results, so it is not refused.
-    fn check_standing(&mut self, operator: &str, stream: &DraftProcessor) {
-        let before = self.and_before(stream.node.0);
-        let source =
-            before.intersection(&self.standing).find_map(|node| self.endless_source(*node));
-        let warning = source.map(|source| GraphWarning::TimeNeverMoves {
-            operator: operator.to_string(),
-            source_name: source.to_string(),
-        });
-        self.warnings.extend(warning);
-    }
-
-    /// Warns about windows with gaps between them: the author may have swapped two times.
-    pub(crate) fn check_gaps(&mut self, window: &str, spans: &Spans) {
-        if let Spans::Even { windows, .. } = spans
-            && windows.size < windows.slide
-        {
-            let window = window.to_string();
-            self.warnings.push(GraphWarning::WindowsWithGaps { window });
-        }
-    }
-
-    /// Notes that an operator sets event times.
-    pub(crate) fn note_times(&mut self, operator: (usize, u32)) {
-        self.sets_times.insert(operator.0);
-    }
-
-    /// Warns about a time to live of zero. It can come from an option in which 0 means "never".
-    pub(crate) fn check_time_to_live(&mut self, name: &str, after: Duration) {
-        if after.as_micros() == 0 {
-            let operator = name.to_string();
-            self.warnings.push(GraphWarning::ForgottenAtOnce { operator });
-        }
-    }
-
-    /// Warns about an operator with a time to live if its stream has another time than the author
-    /// may expect. Unlike a window, it can still be of use then, so it is not refused.
-    pub(crate) fn check_expiry(&mut self, name: &str, stream: &DraftProcessor) {
-        let operator = name.to_string();
-        if stream.timed {
-            if let Some((union, without)) = self.stopped_at(stream) {
-                self.warnings.push(GraphWarning::NeverForgotten { operator, union, without });
-            }
-            return self.check_standing(name, stream);
-        }
-        let before = self.and_before(stream.node.0);
-        let time = before.intersection(&self.sets_times).next();
-        let time = time.map(|node| self.model.nodes[*node].name.clone());
-        let warning = time.map(|time| GraphWarning::ForgottenByClock { operator, time });
-        self.warnings.extend(warning);
-    }
-
-    /// Why timers of event time are not called before the end of the input, and what to do about
-    /// it; none if event time moves.
-    pub(crate) fn why_timers_wait(&self, stream: &DraftProcessor) -> Option<String> {
-        let (why, source) = if stream.timed {
-            let (_, without) = self.stopped_at(stream)?;
-            (alloc::format!("`{without}` has no watermarks"), "that source, too")
-        } else {
-            ("its stream has none".to_string(), "the source")
-        };
-        Some(alloc::format!(
-            "{why}, so they are called at the end of the input; call .watermarks(...) after \
-             {source}"
-        ))
-    }
-
-    /// The union that stops the event time of a stream for ever, and its side that has neither
-    /// watermarks nor an end.
-    fn stopped_at(&self, stream: &DraftProcessor) -> Option<(String, String)> {
-        let before = self.and_before(stream.node.0);
-        let mut unions = self.half_timed.iter().filter(|it| before.contains(&it.union));
-        let stops = unions.find(|it| self.endless_source(it.without.1).is_some())?;
-        Some((self.model.nodes[stops.union].name.clone(), stops.without.0.clone()))
-    }
-
-    /// Notes that an operator emits the value of a key after each record.
-    pub(crate) fn note_updates(&mut self, operator: (usize, u32)) {
-        self.updating.insert(operator.0);
-    }
-
-    /// Warns about an aggregate that may add up records of which some come more than once.
-    pub(crate) fn check_results(&mut self, aggregate: &str, stream: &DraftProcessor) {
-        self.check_copies(aggregate, stream);
-        let aggregate = aggregate.to_string();
-        if let Some(window) = self.repeated_before(stream.node) {
-            self.warnings.push(GraphWarning::RepeatedResults { aggregate, window });
-        } else if let Some(table) = self.table_before(stream.node) {
-            self.warnings.push(GraphWarning::ReplacedValues { aggregate, table });
-        }
-    }
-
-    /// Warns about a total that may not know which record of a key replaces which.
-    pub(crate) fn check_total(&mut self, total: &str, stream: &DraftProcessor, by_time: bool) {
-        let changes_bounds = |window: &String| {
-            let mut nodes = self.model.nodes.iter();
-            nodes.any(|node| node.name == *window && matches!(node.op, ModelOp::Sessions { .. }))
-        };
-        if let Some(window) = self.repeated_before(stream.node).filter(changes_bounds) {
-            self.warnings.push(GraphWarning::ChangingWindows { total: total.to_string(), window });
-        }
-        if !by_time && let Some(between) = self.spread_before(stream) {
-            let total = total.to_string();
-            self.warnings.push(GraphWarning::OvertakingRecords { total, between });
-        }
     }
 
     /// How records reach a complete processor, apart from the changes of its table.
@@ -426,75 +285,6 @@ impl JobBuilder {
         None
     }
 
-    /// Warns about a sink or an aggregate directly behind a broadcast. It also does so if the job
-    /// has one task now, because the result is only wrong with more of them.
-    pub(crate) fn check_copies(&mut self, operator: &str, stream: &DraftProcessor) {
-        let is_copied =
-            |it: &UpstreamLink| matches!(it.connect, EdgeChoice::Chosen(Partitioner::Broadcast));
-        let is_direct = stream.operators.is_empty() && stream.upstream.iter().any(is_copied);
-        if is_direct && stream.parallelism != Some(1) {
-            let operator = operator.to_string();
-            self.warnings.push(GraphWarning::RepeatedRecords { operator });
-        }
-    }
-
-    /// The operator directly before a stream whose results replace each other. If another operator
-    /// stands between, the author may have chosen among them.
-    fn table_before(&self, stream: (usize, u32)) -> Option<String> {
-        let (mut found, mut next) = (BTreeSet::new(), Vec::from([stream]));
-        while let Some((index, port)) = next.pop() {
-            if !found.insert((index, port)) {
-                continue;
-            }
-            let ModelNode { name, inputs, op, .. } = &self.model.nodes[index];
-            let is_table = match op {
-                ModelOp::Union => {
-                    next.extend(inputs);
-                    false
-                }
-                ModelOp::Aggregate { updates, .. } => updates.load(Ordering::Relaxed),
-                ModelOp::Changes(_) | ModelOp::Foreign { .. } => true,
-                _ => self.updating.contains(&index),
-            };
-            // The other ports have late records and dead letters.
-            if is_table && port == 0 {
-                return Some(name.clone());
-            }
-        }
-        None
-    }
-
-    /// The windows whose results come to a stream more than once. If each says which one it is, and
-    /// another operator follows, the author has chosen among them.
-    fn repeated_before(&self, stream: (usize, u32)) -> Option<String> {
-        let (mut found, mut next) = (BTreeSet::new(), Vec::from([(stream, true)]));
-        while let Some((stream, is_direct)) = next.pop() {
-            if !found.insert((stream, is_direct)) {
-                continue;
-            }
-            let ModelNode { name, inputs, op, .. } = &self.model.nodes[stream.0];
-            let (firings, lateness) = match op {
-                ModelOp::Step(_) | ModelOp::Union => {
-                    let is_direct = is_direct && matches!(op, ModelOp::Union);
-                    next.extend(inputs.iter().map(|input| (*input, is_direct)));
-                    continue;
-                }
-                ModelOp::Window { spans, firings, .. } => (*firings, spans.lateness()),
-                ModelOp::Sessions { bounds: Bounds::Gap { lateness, .. }, firings, .. } => {
-                    (*firings, *lateness)
-                }
-                ModelOp::Sessions { firings, .. } => (*firings, Duration::ZERO),
-                _ => continue,
-            };
-            let is_repeated = if firings { is_direct } else { !lateness.is_zero() };
-            // The other ports have late records and dead letters.
-            if is_repeated && stream.1 == 0 {
-                return Some(name.clone());
-            }
-        }
-        None
-    }
-
     /// A node of the model, and all nodes from which it gets records.
     pub(super) fn and_before(&self, node: usize) -> BTreeSet<usize> {
         let (mut found, mut next) = (BTreeSet::new(), Vec::from([node]));
@@ -513,41 +303,9 @@ impl JobBuilder {
         names.filter_map(move |name| self.sources.iter().find(|source| source.name == *name))
     }
 
-    /// The source because of which a stream never ends: it waits for more input.
-    fn endless_source(&self, node: usize) -> Option<&str> {
-        let endless = self.sources_before(node).find(|source| source.connector.discovers());
-        endless.map(|source| source.name.as_str())
-    }
-
     /// True if a stream never ends, or comes from a server that may always send more.
     pub(super) fn is_live(&self, node: usize) -> bool {
         self.sources_before(node).any(|it| it.connector.discovers() || it.connector.needs_server())
-    }
-
-    /// Lets a join as of a time do without watermarks of its right input if that is a table: all of
-    /// it is there when the job starts, and the join reads it before it gives a result. `both` is
-    /// where the two inputs meet.
-    pub(crate) fn accept_table(&mut self, both: usize) {
-        let Some((right, _)) = self.model.nodes[both].inputs.last().copied() else { return };
-        let is_there =
-            |source: &SourceInfo| !source.connector.discovers() && source.connector.rewinds();
-        if self.sources_before(right).all(is_there) {
-            self.half_timed.retain(|it| it.union != both || it.without.1 != right);
-        }
-    }
-
-    /// Warnings about aggregates whose values never come.
-    pub(crate) fn never_emitted(&self) -> Vec<GraphWarning> {
-        let nodes = self.model.nodes.iter().enumerate();
-        let waiting = nodes.filter(|(_, node)| match &node.op {
-            ModelOp::Aggregate { updates, .. } => !updates.load(Ordering::Relaxed),
-            _ => false,
-        });
-        let warnings = waiting.filter_map(|(index, node)| {
-            let source_name = self.endless_source(index)?.to_string();
-            Some(GraphWarning::NeverEmitted { aggregate: node.name.clone(), source_name })
-        });
-        warnings.collect()
     }
 
     /// Completes a processor.
@@ -664,20 +422,4 @@ impl JobBuilder {
         let before = self.slots[..index].iter().filter(|slot| slot.is_some()).count();
         ProcessorId(before as u32)
     }
-}
-
-/// The operators that are not in the graph because nothing reads their output. `given` are the
-/// names that the author has given.
-pub(crate) fn left_out(model: &Model, given: &BTreeSet<String>, graph: &Graph) -> Vec<String> {
-    let running: BTreeSet<&String> =
-        graph.processors.iter().flat_map(|processor| &processor.operators).collect();
-    let is_left_out = |node: &ModelNode| !running.contains(&node.name);
-    // Where a whole chain is left out, only the reader of its last operator is missing.
-    let readers = model.nodes.iter().filter(|node| is_left_out(node));
-    let read: BTreeSet<usize> =
-        readers.flat_map(|node| &node.inputs).map(|(node, _)| *node).collect();
-    let last = model.nodes.iter().enumerate().filter(|(index, node)| {
-        given.contains(&node.name) && is_left_out(node) && !read.contains(index)
-    });
-    last.map(|(_, node)| node.name.clone()).collect()
 }

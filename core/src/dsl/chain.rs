@@ -419,7 +419,9 @@ where
 
 chain! {
     /// A keyed operator written by hand, at the head of a task.
-    Processed<R, KF> { name: Arc<str>, process: R, key: KF, timers_wait: Option<String> }
+    Processed<R, KF> {
+        name: Arc<str>, process: R, key: KF, timers_wait: Option<String>, is_of_job: bool
+    }
     types R
 }
 
@@ -429,7 +431,8 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> Flow for Processed<R, KF> {
     fn build<P: Push<R::Out> + 'static>(&self, task: &TaskInfo, next: P) -> Box<dyn Logic> {
         let (name, process) = (Arc::clone(&self.name), self.process.clone());
         let (key, timers_wait) = (self.key.clone(), self.timers_wait.clone());
-        let step = ProcessStep::new(name, process, key, timers_wait, groups(task));
+        let mut step = ProcessStep::new(name, process, key, timers_wait, groups(task));
+        step.looks_for_straggler = self.is_of_job;
         StatefulLogic::boxed(&self.name, step, next)
     }
 }

@@ -1,7 +1,8 @@
 //! Refuses a job in which the corrections of a window would be late for the next operator.
 //!
 //! A correction has the time of its window, which the watermark has passed. So only a window with
-//! at least the same allowed lateness can take it.
+//! at least the same allowed lateness can take it. A record whose time the job changes behind the
+//! source can be later than any lateness.
 
 use alloc::collections::BTreeMap;
 
@@ -16,9 +17,7 @@ fn lateness_of(node: &ModelNode) -> Option<Duration> {
     match &node.op {
         ModelOp::Window { spans, .. } => Some(spans.lateness()),
         ModelOp::Sessions { bounds: Bounds::Gap { lateness, .. }, .. } => Some(*lateness),
-        ModelOp::Join { .. } => Some(Duration::ZERO),
-        // This is `in_order`.
-        ModelOp::Union if node.inputs.len() == 1 => Some(Duration::ZERO),
+        ModelOp::Join { .. } | ModelOp::InOrder => Some(Duration::ZERO),
         _ => None,
     }
 }
@@ -26,7 +25,7 @@ fn lateness_of(node: &ModelNode) -> Option<Duration> {
 impl JobBuilder {
     pub(super) fn check_corrections(&mut self) {
         let nodes = &self.model.nodes;
-        // The nodes that emit corrections, each with their window and its lateness.
+        // The nodes that emit records behind the watermark, each with the cause and how far behind.
         let mut corrected: BTreeMap<usize, (usize, Duration)> = BTreeMap::new();
         for (index, node) in nodes.iter().enumerate() {
             let results = node.inputs.iter().filter(|(_, port)| *port == 0);
@@ -41,22 +40,30 @@ impl JobBuilder {
                 && lateness < needed
                 && !reads_late()
             {
-                let (window, reader) = (nodes[window].name.clone(), node.operator().into());
-                self.errors.push(JobError::LateCorrections { window, reader });
+                let (name, reader) = (nodes[window].name.clone(), node.operator().into());
+                self.errors.push(if self.facts.changes_times.contains(&window) {
+                    JobError::TimeChangedBehindSource { operator: name, reader }
+                } else {
+                    JobError::LateCorrections { window: name, reader }
+                });
             }
+            // Input that ends is read again if it is out of order.
+            let is_live = || self.sources_before(index).any(|source| !source.is_bounded);
             let emitted = match node.op {
+                _ if self.facts.changes_times.contains(&index) && is_live() => {
+                    Some((index, Duration::MAX))
+                }
                 // What these emit for a record has the time of that record.
                 ModelOp::Step(_)
                 | ModelOp::Distinct { .. }
                 | ModelOp::Scan { .. }
                 | ModelOp::Aggregate { .. }
+                | ModelOp::Union
                 | ModelOp::Opaque => latest,
-                ModelOp::Union if node.inputs.len() > 1 => latest,
-                // With firings, a filter can keep only the last results. Input that ends is read
-                // again if it is out of order.
+                // With firings, a filter can keep only the last results.
                 ModelOp::Window { firings: false, .. }
                 | ModelOp::Sessions { firings: false, .. }
-                    if self.sources_before(index).any(|source| !source.is_bounded) =>
+                    if is_live() =>
                 {
                     lateness.map(|lateness| (index, lateness))
                 }

@@ -29,8 +29,8 @@ use crate::time::Duration;
 /// late: it is counted, and `.late()` has it.
 ///
 /// By the machine's clock, nothing expires while a job reads the records of a month in a minute,
-/// and `distinct` passes each key once. So if `.event_time(..)` is used without watermarks, the job
-/// warns about it.
+/// and `distinct` passes each key once. So a job is refused that has `.event_time(..)` before it,
+/// and no watermarks.
 ///
 /// # Records out of order
 /// Take a time to live of 10 s, and a key with a record at 20. This happens to a record at:
@@ -81,12 +81,8 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> ExpiringStream<K, T, 
         let Self { keyed, after, is_strict } = self;
         keyed.stream.builder.borrow_mut().check_time_to_live(name, after);
         keyed.stream.builder.borrow_mut().check_expiry(name, &keyed.stream.draft);
-        let stands = keyed.stream.builder.borrow().why_timers_wait(&keyed.stream.draft).is_some();
-        let clock = match (keyed.stream.draft.timed, stands) {
-            (true, false) => ExpiryClock::Watermark,
-            (true, true) => ExpiryClock::Stopped,
-            (false, _) => ExpiryClock::Wall,
-        };
+        let clock =
+            if keyed.stream.draft.timed { ExpiryClock::Watermark } else { ExpiryClock::Wall };
         // Input that ends gives the results of a batch run, or fails.
         let builder = keyed.stream.builder.borrow();
         let ends = builder.sources_before(keyed.stream.draft.node.0).all(|it| it.is_bounded);
@@ -233,7 +229,8 @@ where
         builder.borrow_mut().note_updates(draft.node);
         let Processed { name, process, key, timers_wait, .. } = flow.processed;
         let process = ExpiringUpdates::new(process, key.clone());
-        let processed = Processed { name, process, key, timers_wait, types: PhantomData };
+        let processed =
+            Processed { name, process, key, timers_wait, is_of_job: false, types: PhantomData };
         Stream { builder, flow: WithLate { processed, types: PhantomData }, draft }
     }
 }

@@ -4,9 +4,7 @@
 //! no record of the past would find a row. So these rows get the earliest time, unless the job
 //! takes their time from a column.
 //!
-//! A join with `within` counts the age of such a row from the time at which it was read. If its
-//! left input ends, no record would find one. So it gets the earliest time there too, for which it
-//! fails.
+//! A join with `within` cannot know the age of such a row, so it fails when a record finds one.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -33,13 +31,6 @@ impl JobBuilder {
         readers
     }
 
-    /// True if the rows of a snapshot get the earliest time for a join as of a time.
-    fn backdates(&self, join: &ModelNode) -> bool {
-        let (left, _) = self.model.nodes[join.inputs[0].0].inputs[0];
-        matches!(join.op, ModelOp::Join { partners: Partners::AsOf { within: None }, .. })
-            || self.sources_before(left).all(|source| source.is_bounded)
-    }
-
     /// Tells the tasks of each source that is the table of such a join.
     pub(super) fn prepare_first_snapshots(&mut self) {
         let sources = self.sources.iter().filter(|it| it.has_watermarks);
@@ -55,7 +46,7 @@ impl JobBuilder {
             };
             let is_join_table = !readers.iter().any(has_clock);
             let (joins, others): (Vec<_>, Vec<_>) =
-                readers.into_iter().partition(|(node, is_table)| *is_table && self.backdates(node));
+                readers.into_iter().partition(|(_, is_table)| *is_table);
             let join = joins.first().filter(|_| has_timed_snapshot);
             let other = others.iter().find(|(node, _)| {
                 matches!(

@@ -219,8 +219,12 @@ where
         // For the reference model, the whole join is one operator.
         let mut inputs = {
             let mut builder = builder.borrow_mut();
-            builder.check_time(name, left, false);
-            builder.check_time(name, right, false);
+            for side in [left, right] {
+                match time_to_live {
+                    Some(_) => builder.check_time(name, side, false),
+                    None => builder.check_watermarks(name, side, false),
+                }
+            }
             if let Some(after) = time_to_live {
                 builder.check_time_to_live(name, after);
             }
@@ -254,9 +258,9 @@ where
                     emit(0, at, encoded::<O>(&result));
                 }
             });
-            let (name, reads) = ([name, ".pairs"].concat(), type_name::<Either<T, U>>());
+            let reads = type_name::<Either<T, U>>();
             let join = core::mem::replace(&mut op, results);
-            inputs = Vec::from([builder.borrow_mut().node(&name, inputs, reads, join)]);
+            inputs = Vec::from([builder.borrow_mut().pairs_node(name, inputs, reads, join)]);
         }
         let moves = LeftRows::<P, T, F, G>::new(
             foreign,

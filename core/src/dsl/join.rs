@@ -533,8 +533,8 @@ where
         // For the reference model, deletions are rows, and a second operator takes them out.
         let pairs = deletes.clone().map(|deletes| {
             let join = core::mem::replace(&mut op, without_deleted::<T, U, M>(deletes));
-            let (name, both) = ([name, ".pairs"].concat(), Vec::from([keyed.stream.draft.node]));
-            keyed.stream.builder.borrow_mut().node(&name, both, type_name::<Either<T, U>>(), join)
+            let (both, reads) = (Vec::from([keyed.stream.draft.node]), type_name::<Either<T, U>>());
+            keyed.stream.builder.borrow_mut().pairs_node(name, both, reads, join)
         });
         let key = keyed.key.clone();
         let flow = Joined {

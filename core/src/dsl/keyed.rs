@@ -160,7 +160,17 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
         self.head(name, op, Vec::new(), flow)
     }
 
-    /// Warns about an operator that may add up copies, or results which replace each other.
+    /// Lets the next aggregate take each record as a new one, although records replace each other.
+    /// Without it, a job is refused if an aggregate follows [`Stream::updates`], `join_foreign`,
+    /// corrections or early results, because a sum of these is wrong. Use it to count changes, or
+    /// to keep the highest or the newest value. To add such records up, use [`Self::total`].
+    #[must_use]
+    pub const fn append_only(mut self) -> Self {
+        self.stream.draft.is_append_only = true;
+        self
+    }
+
+    /// Refuses an operator that may add up copies, or results which replace each other.
     pub(crate) fn check_results(&self, name: &str) {
         self.stream.builder.borrow_mut().check_results(name, &self.stream.draft);
     }
@@ -241,7 +251,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     pub fn in_order(self, name: &str) -> Stream<T, Ordered<T, K, KF>> {
         self.stream.builder.borrow_mut().check_time(name, &self.stream.draft, false);
         let flow = Ordered { name: Arc::from(name), key: self.key.clone(), types: PhantomData };
-        self.head(name, ModelOp::Union, Vec::from([port::<T>(LATE_OUTPUT)]), flow)
+        self.head(name, ModelOp::InOrder, Vec::from([port::<T>(LATE_OUTPUT)]), flow)
     }
 
     /// Changes a state of each key with each record, and emits the records that `f` returns, as
@@ -296,8 +306,8 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     /// list of the highest needs to stay up to date. For the list itself, use
     /// [`WindowedStream::top`](crate::dsl::WindowedStream::top).
     ///
-    /// Do not call it directly behind [`Stream::updates`]: the earlier counts of a product would be
-    /// among the highest, too. The job warns about that.
+    /// It is refused behind [`Stream::updates`]: the earlier counts of a product would be among the
+    /// highest, too.
     ///
     /// In a tie for the last place, the record that came first keeps it.
     ///
@@ -378,8 +388,8 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
         self.head(name, op, Vec::from([port::<T>(LATE_OUTPUT)]), flow)
     }
 
-    /// Refuses windows of nothing, and those of time in a stream without it. Warns about records
-    /// that come more than once.
+    /// Refuses windows of nothing, those of time in a stream without it, and records that come
+    /// more than once.
     fn check_windows(&self, name: &str, of_time: bool, is_empty: bool) {
         let mut builder = self.stream.builder.borrow_mut();
         if of_time {
@@ -424,7 +434,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     /// Without it, `count`, `distinct`, `scan` and the like keep the state of each key for ever. If
     /// new keys come all the time, they fill the memory in the end.
     ///
-    /// With a time of 0, each key is forgotten at once. The job warns about that.
+    /// A time of 0 is refused, because each key would be forgotten at once.
     ///
     /// ```
     /// # use gear_core::api::{SinkConnector, Sink, SourceConnector, Source};
@@ -457,7 +467,9 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     where
         R: Process<Key = K, In = T>,
     {
-        self.processed(name, process, ModelOp::Opaque, "side")
+        let mut stream = self.processed(name, process, ModelOp::Opaque, "side");
+        stream.flow.is_of_job = true;
+        stream
     }
 
     /// Runs a process. `op` is what the model knows of it, and `side` names its second output.
@@ -476,6 +488,7 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
             process,
             key: self.key.clone(),
             timers_wait: self.stream.builder.borrow().why_timers_wait(&self.stream.draft),
+            is_of_job: false,
             types: PhantomData,
         };
         self.head(name, op, Vec::from([port::<R::Side>(side)]), flow)
@@ -524,9 +537,8 @@ where
     /// Each value has the event time of its record, and replaces the previous one with the same
     /// key. So add such values up with `.total(..)`, which takes the previous value back. In
     /// another aggregate the earlier ones would count, too, and with `.top(..)` they would be among
-    /// the highest. The job warns if an aggregate or `.top(..)` directly follows such values, or
-    /// follows `.join_foreign(..)`. A second aggregate is correct if it keeps only the newest value
-    /// of each key.
+    /// the highest. So such a job is refused, also with a `map` between, unless it calls
+    /// [`KeyedStream::append_only`].
     #[must_use]
     pub fn updates(mut self) -> Self {
         self.flow.when = EmitWhen::Update;
@@ -535,6 +547,14 @@ where
             updates.store(true, Ordering::Relaxed);
         }
         drop(builder);
+        self
+    }
+
+    /// Accepts that the values never come if the input has no end, for a job that only keeps them
+    /// to be read with `gear-node state`. Without this call, such a job is refused.
+    #[must_use]
+    pub fn only_at_end(self) -> Self {
+        self.builder.borrow_mut().facts.silent.insert(self.draft.node.0);
         self
     }
 
@@ -577,7 +597,14 @@ where
         drop(shared);
         let process = Pacing::new(aggregator, span);
         // Its only timer of event time is that of the end of the input.
-        let flow = Processed { name, process, key, timers_wait: None, types: PhantomData };
+        let flow = Processed {
+            name,
+            process,
+            key,
+            timers_wait: None,
+            is_of_job: false,
+            types: PhantomData,
+        };
         Stream { builder, flow, draft }
     }
 }

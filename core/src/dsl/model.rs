@@ -45,10 +45,9 @@ impl Model {
     pub(crate) fn has_clock(&self, name: &str) -> bool {
         let mut nodes = self.nodes.iter().filter(|node| node.name == name);
         self.keyed.contains(name)
-            || nodes.any(|node| match node.op {
-                ModelOp::Source | ModelOp::Arrival | ModelOp::Step(_) | ModelOp::Sink => false,
-                ModelOp::Union => node.inputs.len() == 1,
-                _ => true,
+            || nodes.any(|node| {
+                use ModelOp::{Arrival, Sink, Source, Step, Union};
+                !matches!(node.op, Source | Arrival | Step(_) | Sink | Union)
             })
     }
 }
@@ -67,6 +66,8 @@ pub struct ModelNode {
     pub op: ModelOp,
     /// The port for the records that it refuses, each as a [`crate::api::DeadLetter`].
     pub dead_letters: Option<u32>,
+    /// The name of its operator, if that has a further node behind this one.
+    pub(crate) part_of: Option<String>,
 }
 
 impl ModelNode {
@@ -77,9 +78,8 @@ impl ModelNode {
             ModelOp::Changes(_)
             | ModelOp::Window { .. }
             | ModelOp::Sessions { .. }
-            | ModelOp::Join { .. } => true,
-            // This is `in_order`, unless it is the last step of a join by a foreign key.
-            ModelOp::Union => self.inputs.len() == 1 && !self.name.ends_with(".results"),
+            | ModelOp::Join { .. }
+            | ModelOp::InOrder => true,
             _ => false,
         }
     }
@@ -87,8 +87,7 @@ impl ModelNode {
     /// The name that the job has given it. A join with deletions has a further node for its pairs.
     #[must_use]
     pub fn operator(&self) -> &str {
-        let is_join = matches!(self.op, ModelOp::Join { .. } | ModelOp::Foreign { .. });
-        self.name.strip_suffix(".pairs").filter(|_| is_join).unwrap_or(&self.name)
+        self.part_of.as_deref().unwrap_or(&self.name)
     }
 }
 
@@ -170,9 +169,10 @@ pub enum ModelOp {
         /// Which results it has.
         kind: JoinKind,
     },
-    /// Passes everything on. With only one input, it stands for an operator that sorts its records
-    /// by event time.
+    /// Passes everything on.
     Union,
+    /// Sorts its records by event time. Port 1 emits the records that came too late.
+    InOrder,
     /// An operator written by hand. The model does not know what it does.
     Opaque,
     /// Writes to the outside.

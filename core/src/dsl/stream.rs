@@ -11,13 +11,11 @@ use crate::api::dead_letter::DeadLetter;
 use crate::api::key::Key;
 use crate::api::record::{Meta, Owned, Record, Ref, encoded, type_name};
 use crate::api::sink::{Sink, SinkConnector, SinkTask};
-use crate::clock::{Strategy, Watermarks};
-use crate::dag::{GraphWarning, Kind, Partitioner, Port};
+use crate::dag::{Kind, Partitioner, Port};
 use crate::dsl::app::SinkInfo;
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobError, SharedBuilder, UpstreamLink};
-use crate::dsl::chain::{
-    FilterMapped, Filtered, FlatMapped, Flow, FromInput, Mapped, Timed, TryMapped, Watched,
-};
+use crate::dsl::chain::{FilterMapped, Filtered, FlatMapped, Flow, FromInput, Mapped, TryMapped};
+use crate::dsl::event_time::watermarks_of;
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::model::{ModelOp, ModelStep};
 use crate::flow::chain::stages::Emitter;
@@ -54,11 +52,6 @@ pub(crate) fn port<T: Record>(name: &str) -> Port {
     Port { name: name.to_string(), record: type_name::<T>() }
 }
 
-/// The name under which the watermarks behind this operator refuse records.
-fn watermarks_of(operator: &str) -> String {
-    ["watermarks of ", operator].concat()
-}
-
 /// A model step that decodes the record.
 pub(crate) fn step<T, F>(f: F) -> ModelOp
 where
@@ -89,7 +82,7 @@ where
 
 impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     /// Adds an operator to the chain.
-    fn then<U: Record, D: Flow<Out = U>>(
+    pub(super) fn then<U: Record, D: Flow<Out = U>>(
         mut self,
         name: &str,
         op: ModelOp,
@@ -107,6 +100,12 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         Stream { builder: self.builder, flow, draft: self.draft }
     }
 
+    /// Notes that the last operator passes on one record for each.
+    pub(super) fn one_to_one(self) -> Self {
+        self.builder.borrow_mut().facts.one_to_one.insert(self.draft.node.0);
+        self
+    }
+
     /// Emits one record for each record. The new record owns its data; for one that borrows, use
     /// [`Self::try_map`] or [`Self::flat_map`].
     pub fn map<U, F>(self, name: &str, f: F) -> Stream<U, Mapped<C, F, U>>
@@ -117,6 +116,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         let model = f.clone();
         let op = step::<T, _>(move |at, view, emit| emit(0, at, encoded::<U>(&model(view))));
         self.then(name, op, |before, name| Mapped { before, name, f, types: PhantomData })
+            .one_to_one()
     }
 
     /// Emits one record for each record. If `f` returns an error, the record is quarantined. The
@@ -135,6 +135,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
             Ok(())
         });
         self.then(name, op, |before, name| TryMapped { before, name, f, types: PhantomData })
+            .one_to_one()
     }
 
     /// As [`Self::try_map`], for a new record that owns its data, so that no type has to be named:
@@ -237,97 +238,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
             only_inspects: true,
             types: PhantomData,
         })
-    }
-
-    /// Sets the event time of each record. Call it before [`Self::watermarks`], which use this
-    /// time.
-    pub fn event_time<F>(mut self, name: &str, f: F) -> Stream<T, Timed<C, F>>
-    where
-        F: Fn(&T::View<'_>) -> EventTime + Clone + Send + Sync + 'static,
-    {
-        self.draft.has_times = true;
-        if self.draft.timed && self.draft.kind == Kind::Source {
-            let mut builder = self.builder.borrow_mut();
-            // One warning about this mistake is enough.
-            builder.warnings.retain(|warning| {
-                !matches!(warning, GraphWarning::NoEventTime { source_name }
-                    if *source_name == self.draft.uid)
-            });
-            let operator = name.to_string();
-            builder.warnings.push(GraphWarning::TimeBehindWatermarks { operator });
-        }
-        let model = f.clone();
-        let op = step::<T, _>(move |_, view, emit| emit(0, model(&view), encoded::<T>(&view)));
-        let stream =
-            self.then(name, op, |before, name| Timed { before, name, f, types: PhantomData });
-        stream.builder.borrow_mut().note_times(stream.draft.node);
-        stream
-    }
-
-    /// Sets the event time of each record, and computes watermarks from these times. It is
-    /// [`Self::event_time`] and [`Self::watermarks`] in one call, which cannot be in the wrong
-    /// order. Call it after a source, before any key, fork, split, union or exchange.
-    ///
-    /// ```
-    /// # use gear_core::api::{SinkConnector, Sink, SourceConnector, Source};
-    /// # use gear_core::clock::Watermarks;
-    /// # use gear_core::dsl::App;
-    /// # use gear_core::time::{EventTime, seconds};
-    /// # fn job<S, D>(app: &mut App, clicks: S, out: D)
-    /// # where
-    /// #     S: SourceConnector<Source: Source<Out = (i64, String)>>,
-    /// #     D: SinkConnector<Sink: Sink<In = (i64, String)>>,
-    /// # {
-    /// app.source("clicks", clicks)
-    ///     .timed("time", Watermarks::bounded(seconds(5)), |(at, _)| EventTime::from_seconds(*at))
-    ///     .sink("out", out);
-    /// # }
-    /// ```
-    pub fn timed<F>(
-        self,
-        name: &str,
-        watermarks: Watermarks,
-        f: F,
-    ) -> Stream<T, Watched<Timed<C, F>>>
-    where
-        F: Fn(&T::View<'_>) -> EventTime + Clone + Send + Sync + 'static,
-    {
-        if watermarks.is_wall_clock() {
-            let warning = GraphWarning::TimeOfWallClock { operator: name.to_string() };
-            self.builder.borrow_mut().warnings.push(warning);
-        }
-        self.event_time(name, f).watermarks(watermarks)
-    }
-
-    /// Computes watermarks from the event times of the records, for each partition of the source.
-    /// Call it after a source, before any key, fork, split, union or exchange.
-    pub fn watermarks(mut self, watermarks: Watermarks) -> Stream<T, Watched<C>> {
-        if self.draft.kind != Kind::Source {
-            let error = JobError::WatermarksFarFromSource(self.draft.uid.clone());
-            self.builder.borrow_mut().errors.push(error);
-        } else if self.draft.timed {
-            let error = JobError::SecondWatermarks(self.draft.uid.clone());
-            self.builder.borrow_mut().errors.push(error);
-        } else if !self.draft.has_times && watermarks.follows_records() {
-            let warning = GraphWarning::NoEventTime { source_name: self.draft.uid.clone() };
-            self.builder.borrow_mut().warnings.push(warning);
-        }
-        // A partition that can become idle does not stop the event time of other inputs for ever.
-        if matches!(watermarks.strategy(), Strategy::None) && watermarks.idleness().is_none() {
-            self.builder.borrow_mut().note_standing(self.draft.node);
-        }
-        self.draft.timed = true;
-        let after = self.draft.operators.last().map_or("", String::as_str);
-        if watermarks.is_wall_clock() {
-            self.draft.has_times = true;
-            // It has the name of the operator before it, because it runs if that one does.
-            let (before, reads) = (Vec::from([self.draft.node]), type_name::<T>());
-            self.draft.node =
-                self.builder.borrow_mut().node(after, before, reads, ModelOp::Arrival);
-        }
-        let name = Arc::from(watermarks_of(after));
-        let flow = Watched { before: self.flow, name, watermarks, types: PhantomData };
-        Stream { builder: self.builder, flow, draft: self.draft }
+        .one_to_one()
     }
 
     /// Sends the records that the operator before this call refuses, with an error or a panic, to a
@@ -453,7 +364,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     }
 
     /// Sends each record to every task, for an operator that uses the copies. A sink would write
-    /// each of them, and an aggregate count it, so the job warns about that.
+    /// each of them, and an aggregate count it, so the job is refused if one follows directly.
     pub fn broadcast(self) -> Stream<T, FromInput<T>> {
         self.exchange(Partitioner::Broadcast, "broadcast")
     }

@@ -5,8 +5,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
-use crate::dag::{GraphWarning, Kind};
-use crate::dsl::builder::{DraftProcessor, SharedBuilder};
+use crate::dag::Kind;
+use crate::dsl::builder::{DraftProcessor, JobError, SharedBuilder};
 use crate::dsl::chain::FromInput;
 use crate::dsl::model::ModelOp;
 use crate::dsl::stream::Stream;
@@ -31,13 +31,14 @@ fn source(builder: &SharedBuilder) -> Stream<(u64, u64)> {
         parallelism: None,
         timed: false,
         has_times: true,
+        is_append_only: false,
         node,
     };
     Stream { builder: Rc::clone(builder), flow: FromInput(PhantomData), draft }
 }
 
 #[test]
-fn the_highest_of_values_that_replace_each_other_are_warned_about() {
+fn the_highest_of_values_that_replace_each_other_are_refused() {
     let builder = SharedBuilder::default();
     let counts = source(&builder).key_by(|it| it.0).count("counts").updates().fork();
     let all = || counts.clone().key_by(|_| ());
@@ -48,9 +49,9 @@ fn the_highest_of_values_that_replace_each_other_are_warned_about() {
     drop(all().time_to_live(seconds(1)).scan("newest", 0_u64, |_, count| Some(count)));
     let expected = ["highest", "highest-of-second", "changes-of-second"].map(|aggregate| {
         let [aggregate, table] = [aggregate, "counts"].map(str::to_string);
-        GraphWarning::ReplacedValues { aggregate, table }
+        JobError::ReplacedValues { aggregate, table }
     });
-    assert_eq!(builder.borrow().warnings, expected);
+    assert_eq!(builder.borrow().errors, expected);
 }
 
 /// The beginnings of the windows that hold 2026-11-20 08:00 UTC, a Friday.

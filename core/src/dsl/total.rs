@@ -40,11 +40,11 @@ impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, 
     /// The part of each key is kept under the name `NAME.rows`: until it is `None`, or as long as
     /// [`Self::time_to_live`] says.
     ///
-    /// The job warns if results can overtake each other, as after `.rebalance()`. A session changes
-    /// its bounds, so its window is not a key of its results. Add up only those that are
-    /// `Firing::Last`. Otherwise the job warns. If event time decides, the time of that deletion
-    /// stays for 24 hours, as in [a join](crate::dsl::JoinedStream::with_deletions), or forever in
-    /// a stream without watermarks.
+    /// The job is refused if results can overtake each other, as after `.rebalance()`. A session
+    /// changes its bounds, so its window is not a key of its results. Add up only those that are
+    /// `Firing::Last`. Otherwise the job is refused. If event time decides, the time of that
+    /// deletion stays for 24 hours, as in [a join](crate::dsl::JoinedStream::with_deletions), or
+    /// forever in a stream without watermarks.
     ///
     /// ```
     /// # use gear_core::api::{SinkConnector, Sink, SourceConnector, Source};
@@ -148,7 +148,11 @@ fn is_ordered_by_time(model: &Model, node: usize) -> bool {
         let node = &model.nodes[index];
         match node.op {
             ModelOp::Source | ModelOp::Join { .. } | ModelOp::Foreign { .. } => {}
-            ModelOp::Step(_) | ModelOp::Union | ModelOp::Arrival | ModelOp::Distinct { .. } => {
+            ModelOp::Step(_)
+            | ModelOp::Union
+            | ModelOp::InOrder
+            | ModelOp::Arrival
+            | ModelOp::Distinct { .. } => {
                 let inputs = node.inputs.iter().map(|(input, _)| *input);
                 next.extend(inputs.filter(|input| found.insert(*input)));
             }

@@ -86,10 +86,19 @@ impl TimeWindows {
         self
     }
 
+    /// As [`Sliding::with_gaps`], for windows with an offset.
+    #[must_use]
+    pub const fn with_gaps(mut self) -> Self {
+        if let Spans::Even { allows_gaps, .. } = &mut self.0 {
+            *allows_gaps = true;
+        }
+        self
+    }
+
     fn moved(windows: Windows, offset: Duration) -> Self {
         let slide = windows.slide.as_nanos().max(1);
         let nanos = u64::try_from(offset.as_nanos() % slide).unwrap_or(0);
-        Self(Spans::Even { windows, offset: Duration::from_nanos(nanos) })
+        Self(Spans::Even { windows, offset: Duration::from_nanos(nanos), allows_gaps: false })
     }
 }
 
@@ -140,12 +149,18 @@ impl Sliding {
     /// Windows of length `size`. One begins at each multiple of `slide` since 1970-01-01 00:00 UTC.
     /// `Sliding::of(minutes(5), seconds(10))` are the last five minutes, every ten seconds.
     ///
-    /// If `slide` is longer than `size`, there are gaps between the windows. A record in a gap does
-    /// not count, and is not late. The job warns about gaps, because the two times are easily
-    /// swapped.
+    /// A `slide` that is longer than `size` needs [`Self::with_gaps`], because the two times are
+    /// easily swapped.
     #[must_use]
     pub const fn of(size: Duration, slide: Duration) -> Self {
         Self(Windows { size, slide, lateness: Duration::ZERO })
+    }
+
+    /// Allows a `slide` that is longer than `size`, which leaves gaps between the windows. A record
+    /// in a gap does not count, and is not late.
+    #[must_use]
+    pub fn with_gaps(self) -> TimeWindows {
+        TimeWindows::from(self).with_gaps()
     }
 
     /// Lets the windows begin later by this time.

@@ -121,7 +121,10 @@ fn the_quarantine_keeps_a_row_that_came_after_results_of_its_key() {
     rig.batch::<Both>(0, &[(22, Either::Right((1, 0)))]);
     rig.barrier(0, 2, None);
     rig.settle();
-    assert_eq!(rig.snapshots[&2].late.count, 1, "results may have been out before the restart");
+    assert_eq!(
+        rig.snapshots[&2].recent.late.count, 1,
+        "results may have been out before the restart"
+    );
 }
 
 #[test]

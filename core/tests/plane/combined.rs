@@ -96,7 +96,7 @@ proptest! {
     ) {
         let windows = shape.map(|(size, slide, offset, lateness)| {
             let windows = Sliding::of(micros(size), micros(slide)).offset(micros(offset));
-            windows.allowed_lateness(micros(lateness * 7))
+            windows.allowed_lateness(micros(lateness * 7)).with_gaps()
         });
         let [plain, combined] = [false, true].map(|combines| {
             let mut job = Job::new(&plane(windows.clone(), combines));

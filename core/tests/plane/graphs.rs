@@ -2,7 +2,7 @@
 
 use gear_core::api::Firing;
 use gear_core::clock::Watermarks;
-use gear_core::dag::{GraphWarning, Partitioner};
+use gear_core::dag::Partitioner;
 use gear_core::dsl::{
     App, Job, JobError, Session, Settings, Sliding, Stream, TimeWindows, Tumbling,
 };
@@ -25,6 +25,10 @@ fn edges(job: &Job) -> Vec<(String, Partitioner)> {
     let mut edges: Vec<_> = edges.collect();
     edges.sort_by(|one, other| one.0.cmp(&other.0));
     edges
+}
+
+fn errors(app: App) -> Vec<JobError> {
+    app.finish().err().unwrap_or_default()
 }
 
 fn mistakes(app: App) -> Vec<String> {
@@ -51,13 +55,24 @@ fn a_union_is_read_over_one_edge_from_each_stream() {
 }
 
 #[test]
-fn a_branch_is_an_output_of_its_own_and_an_unread_one_is_not_a_mistake() {
-    let mut app = app(1);
-    let source = app.source("one", nothing::<u64>());
-    let (even, _odd) = source.branch("parity", |number| number % 2 == 0);
-    even.sink("even", drain());
-    let job = app.finish().expect("a job");
-    assert_eq!(edges(&job), [("one -> even".to_owned(), Partitioner::Forward)]);
+fn a_branch_is_an_output_of_its_own_that_needs_a_reader() {
+    let branches = |reads_odd: bool| {
+        let mut app = app(1);
+        let source = app.source("one", nothing::<u64>());
+        let (even, odd) = source.branch("parity", |number| number % 2 == 0);
+        even.sink("even", drain());
+        if reads_odd {
+            odd.sink("odd", drain());
+        }
+        app
+    };
+    assert_says(
+        &mistakes(branches(false)),
+        &["the output `branch1` of `one`", "blackhole::sink()"],
+    );
+    let job = branches(true).finish().expect("a job");
+    let expected = ["one -> even", "one.1 -> odd"].map(|it| (it.to_owned(), Partitioner::Forward));
+    assert_eq!(edges(&job), expected);
     let parity = &job.graph.processors[0];
     assert_eq!(parity.operators, ["one", "parity"]);
     assert_eq!(parity.outputs.len(), 2);
@@ -137,20 +152,21 @@ fn a_window_needs_event_time_and_a_length() {
 }
 
 #[test]
-fn windows_with_gaps_between_them_are_warned_about() {
+fn windows_with_gaps_between_them_are_refused() {
     let [second, minute] = [1, 60].map(Duration::from_secs);
-    let gaps = |window: &str| GraphWarning::WindowsWithGaps { window: window.to_owned() };
-    let is_warned = |windows: TimeWindows| {
+    let gaps = |window: &str| JobError::WindowsWithGaps { window: window.to_owned() };
+    let is_refused = |windows: TimeWindows| {
         let mut app = app(1);
         let timed = app.source("one", nothing::<u64>()).watermarks(Watermarks::monotonic());
         timed.key_by(|number| *number).window(windows).count("counts").sink("out", drain());
-        app.finish().expect("gaps can be wanted").warnings.contains(&gaps("counts"))
+        errors(app).contains(&gaps("counts"))
     };
-    assert!(is_warned(Sliding::of(second, minute).into()));
-    assert!(is_warned(Sliding::of(second, minute).offset(second)));
-    assert!(!is_warned(Sliding::of(minute, second).into()));
-    assert!(!is_warned(Tumbling::of(minute).into()));
-    assert!(gaps("counts").to_string().ends_with("longer time first: Sliding::of(size, slide)"));
+    assert!(is_refused(Sliding::of(second, minute).into()));
+    assert!(is_refused(Sliding::of(second, minute).offset(second)));
+    assert!(!is_refused(Sliding::of(minute, second).into()));
+    assert!(!is_refused(Tumbling::of(minute).into()));
+    assert!(!is_refused(Sliding::of(second, minute).with_gaps()));
+    assert!(!is_refused(Sliding::of(second, minute).offset(second).with_gaps()));
 
     let mut joined = app(1);
     let mut numbers = |name: &str| {
@@ -160,7 +176,7 @@ fn windows_with_gaps_between_them_are_warned_about() {
     let (one, two) = (numbers("one"), numbers("two"));
     let windows = Sliding::of(second, minute).offset(second);
     one.join(two, windows).inner("pairs").sink("out", drain());
-    assert!(joined.finish().expect("a job").warnings.contains(&gaps("pairs")));
+    assert!(errors(joined).contains(&gaps("pairs")));
 }
 
 #[test]
@@ -212,25 +228,25 @@ fn a_window_behind_a_union_waits_for_a_side_without_watermarks() {
 }
 
 #[test]
-fn keys_that_never_expire_behind_a_union_are_warned_about() {
-    let warnings = |other: Nothing<u64>| {
+fn keys_that_never_expire_behind_a_union_are_refused() {
+    let refusals = |other: Nothing<u64>| {
         let mut app = app(1);
         let one = app.source("one", nothing::<u64>()).watermarks(Watermarks::monotonic());
         let all = one.union("all", app.source("two", other)).map("m", |number| number);
         let keyed = all.key_by(|number| *number).time_to_live(Duration::from_secs(1));
         keyed.distinct("once").sink("out", drain());
-        app.finish().expect("it still passes each number once").warnings
+        errors(app)
     };
-    assert_eq!(warnings(nothing()), [], "they expire when the other side has ended");
+    assert_eq!(refusals(nothing()), [], "they expire when the other side has ended");
     let [operator, union, without] = ["once", "all", "two"].map(str::to_owned);
-    let expected = GraphWarning::NeverForgotten { operator, union, without };
+    let expected = JobError::NeverForgotten { operator, union, without };
     assert!(expected.to_string().contains("`two` has no watermarks and no end"));
-    assert_eq!(warnings(endless()), [expected]);
+    assert_eq!(refusals(endless()), [expected]);
 }
 
 #[test]
-fn keys_that_expire_by_another_time_than_the_job_sets_are_warned_about() {
-    let warnings = |watermarks: Option<Watermarks>| {
+fn keys_that_expire_by_another_time_than_the_job_sets_are_refused() {
+    let refusals = |watermarks: Option<Watermarks>| {
         let mut app = app(1);
         let timed = app.source("one", nothing::<u64>()).event_time("time", |_| EventTime(0));
         let stream = match watermarks {
@@ -239,27 +255,27 @@ fn keys_that_expire_by_another_time_than_the_job_sets_are_warned_about() {
         };
         let keyed = stream.key_by(|number| *number).time_to_live(Duration::from_secs(1));
         keyed.count("counts").updates().sink("out", drain());
-        app.finish().expect("a job").warnings
+        errors(app)
     };
-    assert_eq!(warnings(Some(Watermarks::monotonic())), []);
+    assert_eq!(refusals(Some(Watermarks::monotonic())), []);
     let [operator, time] = ["counts", "time"].map(str::to_owned);
-    assert_eq!(warnings(None), [GraphWarning::ForgottenByClock { operator, time }]);
+    assert_eq!(refusals(None), [JobError::ForgottenByClock { operator, time }]);
 }
 
 #[test]
-fn a_total_that_cannot_know_the_newest_record_is_warned_about() {
-    let warnings = |rebalances: bool| {
+fn a_total_that_cannot_know_the_newest_record_is_refused() {
+    let refusals = |rebalances: bool| {
         let mut app = app(2);
         let counts =
             app.source("one", nothing::<u64>()).key_by(|it| *it).count("n").updates().fork();
         let counts = if rebalances { counts.rebalance() } else { counts };
         let counts = counts.map("same", |it| it).key_by(|it| it.0);
         counts.total("sum", |(_, count)| Some(((), count))).sink("out", drain());
-        app.finish().expect("a job").warnings
+        errors(app)
     };
-    assert_eq!(warnings(false), []);
-    let found = warnings(true);
-    assert!(matches!(found[..], [GraphWarning::OvertakingRecords { .. }]), "{found:?}");
+    assert_eq!(refusals(false), []);
+    let found = refusals(true);
+    assert!(matches!(found[..], [JobError::OvertakingRecords { .. }]), "{found:?}");
 
     let mut app = app(1);
     let source = app.source("one", nothing::<u64>()).watermarks(Watermarks::monotonic());
@@ -267,13 +283,13 @@ fn a_total_that_cannot_know_the_newest_record_is_warned_about() {
     let counts = sessions.count("n").early_records(1).key_by(|it| (it.0, it.1));
     counts.total("sum", |it| Some(((), it.2))).sink("out", drain());
     let [total, window] = ["sum", "n"].map(str::to_owned);
-    let found = app.finish().expect("a job").warnings;
-    assert_eq!(found, [GraphWarning::ChangingWindows { total, window }]);
+    let found = errors(app);
+    assert_eq!(found, [JobError::ChangingWindows { total, window }]);
 }
 
 #[test]
-fn keys_that_are_forgotten_at_once_are_warned_about() {
-    let warned = |after: Duration| {
+fn keys_that_are_forgotten_at_once_are_refused() {
+    let refused = |after: Duration| {
         let mut app = app(1);
         let mut numbers = |name: &str| {
             let source = app.source(name, nothing::<u64>());
@@ -283,187 +299,202 @@ fn keys_that_are_forgotten_at_once_are_warned_about() {
         one.time_to_live(after).count("counts").sink("out", drain());
         let joined = two.join_foreign(three, |number| *number).time_to_live(after);
         joined.inner("pairs").sink("pairs-out", drain());
-        let warnings = app.finish().expect("it has always started").warnings;
+        let refusals = errors(app);
         ["counts", "pairs"].map(|operator| {
             let operator = operator.to_owned();
-            warnings.contains(&GraphWarning::ForgottenAtOnce { operator })
+            refusals.contains(&JobError::ForgottenAtOnce { operator })
         })
     };
-    assert_eq!(warned(Duration::ZERO), [true; 2]);
-    assert_eq!(warned(Duration::from_nanos(999)), [true; 2], "it is rounded down");
-    assert_eq!(warned(Duration::from_micros(1)), [false; 2]);
+    assert_eq!(refused(Duration::ZERO), [true; 2]);
+    assert_eq!(refused(Duration::from_nanos(999)), [true; 2], "it is rounded down");
+    assert_eq!(refused(Duration::from_micros(1)), [false; 2]);
 }
 
 #[test]
-fn event_times_that_the_watermarks_do_not_follow_are_warned_about() {
-    let warnings = |build: fn(App) -> Job| build(app(1)).warnings;
-    let swapped = warnings(|mut app| {
+fn event_times_that_the_watermarks_do_not_follow_are_refused() {
+    let refusals = |build: fn(App) -> App| errors(build(app(1)));
+    let swapped = refusals(|mut app| {
         let source = app.source("one", nothing::<u64>()).watermarks(Watermarks::monotonic());
         source.event_time("time", |_| EventTime(0)).sink("out", drain());
-        app.finish().expect("a job")
+        app
     });
-    let [warning] = swapped.as_slice() else { panic!("{swapped:?}") };
-    let text = warning.to_string();
+    let [error] = swapped.as_slice() else { panic!("{swapped:?}") };
+    let text = error.to_string();
     assert!(text.contains("`time`") && text.contains(".timed(...)"), "{text}");
-    let unused = warnings(|mut app| {
+    let unused = refusals(|mut app| {
         let source = app.source("one", nothing::<u64>());
         source.timed("time", Watermarks::wall_clock(), |_| EventTime(0)).sink("out", drain());
-        app.finish().expect("a job")
+        app
     });
-    assert_eq!(unused, [GraphWarning::TimeOfWallClock { operator: "time".to_owned() }]);
-    let right = warnings(|mut app| {
+    assert_eq!(unused, [JobError::TimeOfWallClock { operator: "time".to_owned() }]);
+    let right = refusals(|mut app| {
         let source = app.source("one", nothing::<u64>());
         source.timed("time", Watermarks::monotonic(), |_| EventTime(0)).sink("out", drain());
-        app.finish().expect("a job")
+        app
     });
     assert_eq!(right, []);
 }
 
 #[test]
-fn watermarks_of_records_without_event_time_are_warned_about() {
-    let warnings = |watermarks: Watermarks| {
+fn watermarks_of_records_without_event_time_are_refused() {
+    let refusals = |watermarks: Watermarks| {
         let mut app = app(1);
         let lines = app.source("lines", timeless::<u64>()).map("m", |number| number);
         lines.watermarks(watermarks).sink("out", drain());
-        app.finish().expect("a job").warnings
+        errors(app)
     };
-    let still = warnings(Watermarks::monotonic());
-    assert_eq!(still, [GraphWarning::NoEventTime { source_name: "lines".to_owned() }]);
+    let still = refusals(Watermarks::monotonic());
+    assert_eq!(still, [JobError::NoEventTime { source_name: "lines".to_owned() }]);
     assert!(still[0].to_string().contains("call .timed(...) instead of .watermarks(...)"));
-    assert_eq!(warnings(Watermarks::wall_clock()), []);
-    assert_eq!(warnings(Watermarks::none()), []);
+    assert_eq!(refusals(Watermarks::wall_clock()), []);
+    assert_eq!(refusals(Watermarks::none()), []);
 
     let mut right = app(1);
     let lines = right.source("lines", timeless::<u64>());
     lines.timed("time", Watermarks::monotonic(), |_| EventTime(0)).sink("out", drain());
-    assert_eq!(right.finish().expect("a job").warnings, []);
+    assert_eq!(errors(right), []);
 
     let mut swapped = app(1);
     let lines = swapped.source("lines", timeless::<u64>()).watermarks(Watermarks::monotonic());
     lines.event_time("time", |_| EventTime(0)).sink("out", drain());
-    let warnings = swapped.finish().expect("a job").warnings;
-    assert_eq!(warnings, [GraphWarning::TimeBehindWatermarks { operator: "time".to_owned() }]);
+    let refusals = errors(swapped);
+    assert_eq!(refusals, [JobError::TimeBehindWatermarks { operator: "time".to_owned() }]);
 }
 
 #[test]
-fn operators_that_wait_for_an_event_time_which_never_moves_are_warned_about() {
+fn operators_that_wait_for_an_event_time_which_never_moves_are_refused() {
     let second = Duration::from_secs(1);
-    let is_warned = |source: Nothing<u64>, watermarks: Watermarks| {
+    let is_refused = |source: Nothing<u64>, watermarks: Watermarks| {
         let mut app = app(1);
         let numbers = app.source("one", source).watermarks(watermarks).fork();
         let keyed = || numbers.clone().key_by(|number| *number);
         keyed().window(Tumbling::of(second)).count("counts").sink("out", drain());
         keyed().time_to_live(second).distinct("once").sink("once-out", drain());
-        let warnings = app.finish().expect("early results can be all that is wanted").warnings;
+        let early = keyed().window(Tumbling::of(second)).count("early").early_records(1);
+        early.sink("early-out", drain());
+        let refusals = errors(app);
+        assert!(refusals.iter().all(|it| !it.to_string().contains("`early`")), "{refusals:?}");
         ["counts", "once"].map(|operator| {
             let [operator, source_name] = [operator, "one"].map(str::to_owned);
-            warnings.contains(&GraphWarning::TimeNeverMoves { operator, source_name })
+            refusals.contains(&JobError::TimeNeverMoves { operator, source_name })
         })
     };
-    assert_eq!(is_warned(endless(), Watermarks::none()), [true; 2]);
-    assert_eq!(is_warned(nothing(), Watermarks::none()), [false; 2], "the end moves it");
-    assert_eq!(is_warned(endless(), Watermarks::monotonic()), [false; 2]);
-    assert_eq!(is_warned(endless(), Watermarks::wall_clock()), [false; 2]);
+    assert_eq!(is_refused(endless(), Watermarks::none()), [true; 2]);
+    assert_eq!(is_refused(nothing(), Watermarks::none()), [false; 2], "the end moves it");
+    assert_eq!(is_refused(endless(), Watermarks::monotonic()), [false; 2]);
+    assert_eq!(is_refused(endless(), Watermarks::wall_clock()), [false; 2]);
 }
 
 #[test]
-fn an_aggregate_of_results_that_come_more_than_once_is_warned_about() {
+fn an_aggregate_of_results_that_come_more_than_once_is_refused() {
     let second = Duration::from_secs(1);
     let counts = |app: &mut App, lateness| {
         let timed = app.source("one", nothing::<u64>()).watermarks(Watermarks::monotonic());
         let windows = Tumbling::of(second).allowed_lateness(lateness);
         timed.key_by(|number| *number).window(windows).count("first")
     };
-    let is_warned = |app: App| {
+    let is_refused = |app: App| {
         let [aggregate, window] = ["second", "first"].map(str::to_owned);
-        let warning = GraphWarning::RepeatedResults { aggregate, window };
-        app.finish().expect("a job").warnings.contains(&warning)
+        let error = JobError::RepeatedResults { aggregate, window };
+        errors(app).contains(&error)
     };
     let mut late = app(1);
     let numbers = counts(&mut late, second).map("m", |(_, _, count)| count);
     let windows = Tumbling::of(second).allowed_lateness(second);
     numbers.key_by(|_| ()).window(windows).count("second").sink("out", drain());
-    assert!(is_warned(late));
+    assert!(is_refused(late));
     let mut once = app(1);
     counts(&mut once, Duration::ZERO).key_by(|_| ()).count("second").sink("out", drain());
-    assert!(!is_warned(once));
+    assert!(!is_refused(once));
     let mut early = app(1);
     counts(&mut early, second).firings().key_by(|_| ()).count("second").sink("out", drain());
-    assert!(is_warned(early));
+    assert!(is_refused(early));
     let mut last = app(1);
     let results = counts(&mut last, second).firings();
     let results = results.filter("last", |(.., firing)| *firing == Firing::Last);
     results.key_by(|_| ()).count("second").sink("out", drain());
-    assert!(!is_warned(last));
+    assert!(!is_refused(last));
 }
 
 #[test]
-fn an_aggregate_of_values_that_replace_each_other_is_warned_about() {
+fn an_aggregate_of_values_that_replace_each_other_is_refused() {
     let second = Duration::from_secs(1);
     let counts =
         |app: &mut App| app.source("one", nothing::<u64>()).key_by(|number| *number).count("first");
-    let is_warned = |app: App| {
+    let is_refused = |app: App| {
         let [aggregate, table] = ["second", "first"].map(str::to_owned);
-        let warning = GraphWarning::ReplacedValues { aggregate, table };
-        app.finish().expect("a job").warnings.contains(&warning)
+        let error = JobError::ReplacedValues { aggregate, table };
+        errors(app).contains(&error)
     };
     let mut each = app(1);
     counts(&mut each).updates().key_by(|_| ()).count("second").sink("out", drain());
-    assert!(is_warned(each));
+    assert!(is_refused(each));
     let mut paced = app(1);
     counts(&mut paced).updates_every(second).key_by(|_| ()).count("second").sink("out", drain());
-    assert!(is_warned(paced));
+    assert!(is_refused(paced));
     let mut expiring = app(1);
     let keyed = expiring.source("one", nothing::<u64>()).key_by(|number| *number);
     let updates = keyed.time_to_live(second).count("first").updates();
     updates.key_by(|_| ()).count("second").sink("out", drain());
-    assert!(is_warned(expiring));
+    assert!(is_refused(expiring));
+    let mut mapped = app(1);
+    let values = counts(&mut mapped).updates().map("value", |(_, count)| count);
+    values.key_by(|_| ()).count("second").sink("out", drain());
+    assert!(is_refused(mapped));
+    let mut meant = app(1);
+    let changes = counts(&mut meant).updates().key_by(|_| ()).append_only();
+    changes.count("second").sink("out", drain());
+    assert_eq!(errors(meant), []);
     let mut once = app(1);
     counts(&mut once).key_by(|_| ()).count("second").sink("out", drain());
-    assert!(!is_warned(once));
+    assert!(!is_refused(once));
     let mut chosen = app(1);
     let tenth = counts(&mut chosen).updates().filter("tenth", |(_, count)| *count == 10);
     tenth.key_by(|_| ()).count("second").sink("out", drain());
-    assert!(!is_warned(chosen), "each number passes once");
+    assert!(!is_refused(chosen), "each number passes once");
 }
 
 #[test]
-fn a_sink_or_an_aggregate_that_gets_copies_is_warned_about() {
-    let warnings = |build: fn(Stream<u64>)| {
+fn a_sink_or_an_aggregate_that_gets_copies_is_refused() {
+    let refusals = |build: fn(Stream<u64>)| {
         let mut app = app(1);
         build(app.source("one", nothing::<u64>()).broadcast());
-        app.finish().expect("a job").warnings
+        errors(app)
     };
-    let copies = |operator: &str| GraphWarning::RepeatedRecords { operator: operator.to_owned() };
-    assert_eq!(warnings(|all| all.sink("out", drain())), [copies("out")]);
+    let copies = |operator: &str| JobError::RepeatedRecords { operator: operator.to_owned() };
+    assert_eq!(refusals(|all| all.sink("out", drain())), [copies("out")]);
     assert_eq!(
-        warnings(|all| all.key_by(|number| *number).count("counts").sink("out", drain())),
+        refusals(|all| all.key_by(|number| *number).count("counts").sink("out", drain())),
         [copies("counts")]
     );
     assert!(copies("out").to_string().contains("`out` gets as many copies of each record"));
 
-    let one_task = warnings(|all| all.set_parallelism(1).sink("out", drain()));
+    let one_task = refusals(|all| all.set_parallelism(1).sink("out", drain()));
     assert_eq!(one_task, []);
-    let own = warnings(|all| all.filter("own", |_| true).sink("out", drain()));
+    let own = refusals(|all| all.filter("own", |_| true).sink("out", drain()));
     assert_eq!(own, [], "the operator between them may choose among the copies");
-    let once = warnings(|all| all.key_by(|number| *number).distinct("once").sink("out", drain()));
+    let once = refusals(|all| all.key_by(|number| *number).distinct("once").sink("out", drain()));
     assert_eq!(once, []);
 }
 
 #[test]
-fn an_aggregate_that_waits_for_an_end_which_never_comes_is_warned_about() {
-    let warnings = |source: Nothing<u64>, updates: bool| {
+fn an_aggregate_that_waits_for_an_end_which_never_comes_is_refused() {
+    let refusals = |source: Nothing<u64>, updates: bool| {
         let mut app = app(1);
         let counts = app.source("one", source).key_by(|number| *number).count("counts");
         let counts = if updates { counts.updates() } else { counts };
         counts.sink("out", drain());
-        app.finish().expect("a job").warnings
+        errors(app)
     };
-    assert_eq!(warnings(nothing(), false), []);
-    assert_eq!(warnings(endless(), true), []);
-    let never = warnings(endless(), false);
-    let [warning] = never.as_slice() else { panic!("{never:?}") };
-    let text = warning.to_string();
+    assert_eq!(refusals(nothing(), false), []);
+    assert_eq!(refusals(endless(), true), []);
+    let mut kept = app(1);
+    let counts = kept.source("one", endless::<u64>()).key_by(|number| *number).count("counts");
+    counts.only_at_end().sink("out", drain());
+    assert_eq!(errors(kept), []);
+    let never = refusals(endless(), false);
+    let [error] = never.as_slice() else { panic!("{never:?}") };
+    let text = error.to_string();
     assert!(text.contains("`counts`") && text.contains("`one` has no end; add .updates()"));
 }
 
@@ -473,8 +504,7 @@ fn an_operator_that_does_not_run_is_named() {
     let numbers = with_sink.source("one", nothing::<u64>()).fork();
     numbers.clone().sink("out", drain());
     drop(numbers.map("a", |number| number).filter("b", |_| true));
-    let warnings = with_sink.finish().expect("a job").warnings;
-    assert_eq!(warnings, [GraphWarning::LeftOut { operator: "b".to_owned() }]);
+    assert_eq!(errors(with_sink), [JobError::LeftOut("b".to_owned())]);
 
     let mut without_sink = app(1);
     drop(without_sink.source("one", nothing::<u64>()).map("a", |number| number));
@@ -493,15 +523,32 @@ fn an_operator_that_does_not_run_is_named() {
 }
 
 #[test]
-fn a_source_that_does_not_run_is_named_and_gives_its_partitions_to_no_other() {
+fn a_source_that_does_not_run_is_named() {
     let mut app = app(1);
     drop(app.source("unread", nothing::<u64>()).watermarks(Watermarks::wall_clock()));
     app.source("one", nothing::<u64>()).sink("out", drain());
-    let job = app.finish().expect("a job");
-    assert_eq!(job.warnings, [GraphWarning::LeftOut { operator: "unread".to_owned() }]);
-    let uid = |id| job.graph.processor(id).map(|it| it.uid.as_str());
-    let uids: Vec<_> = job.sources.iter().map(|source| uid(source.processor)).collect();
-    assert_eq!(uids, [None, Some("one")]);
+    assert_eq!(errors(app), [JobError::LeftOut("unread".to_owned())]);
+}
+
+#[test]
+fn new_event_times_behind_the_source_are_refused_before_a_live_window() {
+    let refusals = |source: Nothing<u64>, reads_late: bool| {
+        let mut app = app(1);
+        let numbers = app.source("one", source).watermarks(Watermarks::monotonic()).rebalance();
+        let keyed = numbers.event_time("again", |_| EventTime(0)).key_by(|_| ());
+        let counts = keyed.window(Tumbling::of(Duration::from_secs(1))).count("counts");
+        if reads_late {
+            counts.late().sink("late", drain());
+        }
+        counts.sink("out", drain());
+        errors(app)
+    };
+    let [operator, reader] = ["again", "counts"].map(str::to_owned);
+    assert_eq!(
+        refusals(endless(), false),
+        [JobError::TimeChangedBehindSource { operator, reader }]
+    );
+    assert_eq!(refusals(endless(), true), []);
 }
 
 #[test]

@@ -480,7 +480,9 @@ fn a_wall_timer_that_is_due_after_the_last_barrier_waits_for_the_next_start() {
 fn timers_of_event_time_in_a_stream_without_it_are_told_once() {
     for (timed, told) in [(true, 0), (false, 1)] {
         let plane = Plane::of(timed, |orders: Stream<Order>| {
-            orders.key_by(|order| order.0).process("p", Obeys::default()).sink("out", drain());
+            let said = orders.key_by(|order| order.0).process("p", Obeys::default());
+            said.side().sink("side", drain());
+            said.sink("out", drain());
         });
         let mut rig = plane.task("p", 1);
         for _ in 0..2 {
@@ -498,7 +500,9 @@ fn timers_that_wait_for_a_source_without_watermarks_name_it() {
     let mut app = App::new("plane", (), Settings::default());
     let one = app.source("one", nothing::<Order>()).watermarks(Watermarks::monotonic());
     let both = one.union("both", app.source("two", endless::<Order>()));
-    both.key_by(|order| order.0).process("p", Obeys::default()).sink("out", drain());
+    let said = both.key_by(|order| order.0).process("p", Obeys::default());
+    said.side().sink("side", drain());
+    said.sink("out", drain());
     let mut rig = Plane { job: app.finish().expect("a job") }.task("p", 1);
     rig.batch::<Order>(0, &[(0, (1, vec![(6, 50)], false))]);
     rig.settle();

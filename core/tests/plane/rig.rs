@@ -556,6 +556,7 @@ impl Rig {
                     Message::Replayed { object, ended, .. } => {
                         self.refused.extend(ended.then_some(object));
                     }
+                    Message::Straggler { .. } => {}
                     Message::SinkCommitted { epoch, .. } => self.visible.push(epoch.0),
                     other => panic!("{other:?}"),
                 },

@@ -83,7 +83,7 @@ proptest! {
     #[test]
     fn a_broadcast_reaches_every_task(parallelism in 1..6_u32, numbers in vec(0..10_u64, 1..50)) {
         let plane = Plane::with(parallelism, false, |stream: Stream<u64>| {
-            stream.map("m", |number| number).broadcast().sink("out", drain());
+            stream.map("m", |number| number).broadcast().map("copy", |it| it).sink("out", drain());
         });
         let got = sent(&feed(&plane, parallelism, &numbers));
         for task in 0..parallelism {

@@ -22,11 +22,14 @@ type Counted = (u8, Window, u64);
 fn plane(windows: impl Into<TimeWindows>) -> Plane {
     Plane::of(true, |events: Stream<Event>| {
         let keyed = events.key_by(|event| event.0);
-        let folded =
-            keyed.window(windows.into()).fold("w", Vec::new(), |all: &mut Vec<u32>, event| {
+        let folded = keyed.window(windows.into().with_gaps()).fold(
+            "w",
+            Vec::new(),
+            |all: &mut Vec<u32>, event| {
                 assert!(event.1 != u32::MAX, "a record that is refused");
                 all.push(event.1);
-            });
+            },
+        );
         folded.late().sink("late", drain());
         folded.sink("out", drain());
     })
@@ -35,7 +38,7 @@ fn plane(windows: impl Into<TimeWindows>) -> Plane {
 /// The same windows, of which only the numbers of records come out.
 fn counting(windows: impl Into<TimeWindows>) -> Plane {
     Plane::of(true, |events: Stream<Event>| {
-        let counts = events.key_by(|event| event.0).window(windows.into()).count("w");
+        let counts = events.key_by(|event| event.0).window(windows.into().with_gaps()).count("w");
         counts.late().sink("late", drain());
         counts.sink("out", drain());
     })
@@ -416,8 +419,9 @@ fn the_quarantine_keeps_the_late_records_that_nothing_reads() {
         let found = rig.all_quarantined().into_iter().map(|it| (it.cause, it.at.0, it.bytes));
         let expected = kept.iter().map(|it| (QuarantineCause::Late, 9, encoded::<Event>(it)));
         assert_eq!(Vec::from_iter(found), Vec::from_iter(expected));
-        let late = &rig.snapshots[&1].late;
-        assert_eq!((late.input, late.count), (3, kept.len() as u64));
+        let recent = &rig.snapshots[&1].recent;
+        let late = &recent.late;
+        assert_eq!((recent.input, late.count), (3, kept.len() as u64));
         assert_eq!(rig.task.figures().late, 2);
     }
 }

@@ -398,6 +398,10 @@ impl<Out: Owned> Reader for Changes<Out> {
         true
     }
 
+    fn is_endless(&self) -> bool {
+        true
+    }
+
     fn has_timed_snapshot(&self) -> bool {
         true
     }

@@ -57,6 +57,12 @@ pub trait Reader: Send + Sync + Sized + 'static {
         false
     }
 
+    /// Return true if its partitions never end. A job is then refused if it waits for their end,
+    /// as `count` does without `.updates()`.
+    fn is_endless(&self) -> bool {
+        false
+    }
+
     /// True if the records up to a position are only a part of the rows that the server has.
     /// `--replace-rows` deletes old rows when that is over. With `None`, it does so when the reader
     /// first waits, so rows can be missing for a while. The watermark of a new job waits for the
@@ -151,6 +157,10 @@ impl<R: Reader> SourceConnector for KitSource<R> {
 
     fn needs_server(&self) -> bool {
         self.0.needs_server()
+    }
+
+    fn is_endless(&self) -> bool {
+        self.0.is_endless()
     }
 
     fn has_timed_snapshot(&self) -> bool {

@@ -69,6 +69,11 @@ pub trait SourceConnector: Send + Sync + 'static {
         !self.discovers() && self.time_order() != TimeOrder::Stream
     }
 
+    /// True if it is known never to end. A job is then refused if it waits for that end.
+    fn is_endless(&self) -> bool {
+        self.discovers()
+    }
+
     /// True if its readers have a [`Source::snapshot_time`].
     #[doc(hidden)]
     fn has_timed_snapshot(&self) -> bool {

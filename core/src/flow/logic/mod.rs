@@ -277,7 +277,8 @@ pub trait Logic: Send {
         false
     }
 
-    /// Describes, once, the first record of a bounded source that was behind its watermark.
+    /// Describes, once, the first record that was behind the watermark: of a bounded source, or of
+    /// a `Process` with event timers.
     fn take_straggler(&mut self) -> Option<String> {
         None
     }

@@ -329,28 +329,6 @@ fn keys_of_distinct_leave_the_store_although_no_task_runs_for_a_time_to_live() {
 }
 
 #[test]
-fn distinct_remembers_its_keys_if_a_source_without_watermarks_stops_event_time() {
-    three_keys();
-    let settings = Settings { parallelism: 1, key_groups: KEY_GROUPS_DEFAULT };
-    let mut app = App::new("plane", (), settings);
-    let timed = app.source("timed", endless::<u64>()).watermarks(Watermarks::monotonic());
-    let both = timed.union("both", app.source("other", endless::<u64>())).rebalance();
-    let keyed = both.key_by(|key| *key).time_to_live(Duration::from_micros(SPAN as u64));
-    keyed.distinct("s").sink("out", drain());
-    let mut rig = Plane { job: app.finish().expect("it only warns") }.task("s", 1);
-    let times: [fn(u64) -> i64; 4] = [|_| 0, |_| 1, |_| 10 * SPAN, |_| 10 * SPAN + 1];
-    for (epoch, at) in (1..).zip(times) {
-        rig.wall = WallTime(100 * SPAN * epoch as i64);
-        give_all(&mut rig, at);
-        commit(&mut rig, epoch);
-    }
-    assert!(has_lsm(&rig, 4));
-    rig.end();
-    let passed: Vec<i64> = rig.records::<u64>(0).iter().map(|(at, _)| *at).collect();
-    assert_eq!(passed, [[0; KEYS as usize], [10 * SPAN; _]].concat());
-}
-
-#[test]
 fn a_longer_time_to_live_brings_no_key_back() {
     three_keys();
     for timed in [true, false] {

@@ -132,8 +132,8 @@ pub(crate) fn interpret_nodes(
                 tables.join(&**foreign, *kind).into_iter().for_each(|record| run.emit(0, record));
             }
             ModelOp::Scan { key, step } => run.scan(&**key, step, input),
-            ModelOp::Union => {
-                if node.inputs.len() == 1 {
+            ModelOp::Union | ModelOp::InOrder => {
+                if matches!(node.op, ModelOp::InOrder) {
                     input.sort_by_key(|(at, _)| *at);
                 }
                 input.into_iter().for_each(|record| run.emit(0, record));

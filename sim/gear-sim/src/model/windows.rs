@@ -14,7 +14,7 @@ use super::{Record, added};
 #[must_use]
 pub fn starts(spans: &Spans, at: i64) -> Vec<(i64, i64)> {
     match spans {
-        Spans::Even { windows, offset } => {
+        Spans::Even { windows, offset, .. } => {
             // Nothing overflows in these numbers, and the ends of time cut the windows.
             let micros = [windows.size, windows.slide, *offset].map(|it| it.as_micros() as i128);
             let [size, slide, offset] = micros;
@@ -94,7 +94,7 @@ mod tests {
         let starts = |size, slide, offset, at| {
             let windows =
                 Windows { size: micros(size), slide: micros(slide), lateness: Duration::ZERO };
-            let spans = Spans::Even { windows, offset: micros(offset) };
+            let spans = Spans::Even { windows, offset: micros(offset), allows_gaps: true };
             starts(&spans, at).into_iter().map(|(start, _)| start).collect::<Vec<_>>()
         };
         assert_eq!(starts(10, 10, 0, 20), [20]);

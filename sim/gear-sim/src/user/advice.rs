@@ -36,7 +36,7 @@ impl<O: Clone + Sync> UserWork<'_, O> {
             let name = &node.name;
             match node.op {
                 _ if node.inputs.iter().all(|(from, _)| !reached.contains(from)) => {}
-                ModelOp::Step(_) | ModelOp::Union => _ = reached.insert(index),
+                ModelOp::Step(_) | ModelOp::Union | ModelOp::InOrder => _ = reached.insert(index),
                 ModelOp::Sink if self.is_upsert(name) => {}
                 ModelOp::Sink => {
                     return Some(format!(

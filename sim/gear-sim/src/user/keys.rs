@@ -46,8 +46,14 @@ impl<O: Clone + Sync> UserWork<'_, O> {
         let _clock = SimulatedClock::show(self.calendar());
         let Ok(mut job) = self.first_version() else { return vec![None; items.len()] };
         for op in job.model.nodes.iter_mut().map(|node| &mut node.op) {
-            if !matches!(op, ModelOp::Source | ModelOp::Arrival | ModelOp::Step(_) | ModelOp::Union)
-            {
+            if !matches!(
+                op,
+                ModelOp::Source
+                    | ModelOp::Arrival
+                    | ModelOp::Step(_)
+                    | ModelOp::Union
+                    | ModelOp::InOrder
+            ) {
                 *op = ModelOp::Opaque;
             }
         }

@@ -448,6 +448,10 @@ impl<S: StatefulOperator, P: Push<S::Out>> Logic for StatefulLogic<S, P> {
         self.step.store().late()
     }
 
+    fn take_straggler(&mut self) -> Option<String> {
+        self.step.take_straggler()
+    }
+
     fn notice(&mut self) -> Option<String> {
         self.step.notice()
     }

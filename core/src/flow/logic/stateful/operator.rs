@@ -216,6 +216,11 @@ pub(crate) trait StatefulOperator: Send {
         None
     }
 
+    /// As [`super::Logic::take_straggler`].
+    fn take_straggler(&mut self) -> Option<String> {
+        None
+    }
+
     /// As [`super::Logic::on_timer`].
     fn on_timer(&mut self, _out: &mut EmittedRecords<Self::Out, Self::Side>, _cx: &Cx<'_>) {}
 

@@ -74,6 +74,11 @@ pub(crate) struct ProcessStep<R: Process, KF> {
     timers_wait: Option<String>,
     /// What the user should know, and does not yet.
     notice: Option<String>,
+    /// True until a record is behind the clock. Gear's own processes count such records as late.
+    pub(crate) looks_for_straggler: bool,
+    /// True once an event timer has fired.
+    has_event_timers: bool,
+    straggler: Option<String>,
 }
 
 impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
@@ -108,6 +113,9 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
             timers_left: None,
             timers_wait,
             notice: None,
+            looks_for_straggler: false,
+            has_event_timers: false,
+            straggler: None,
         }
     }
 
@@ -220,6 +228,17 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> ProcessStep<R, KF> {
         }
     }
 
+    /// A record is behind the clock. Timers that a batch run would call after it may have fired.
+    #[cold]
+    fn on_straggler(&mut self, at: EventTime) {
+        if self.has_event_timers || self.states.store.next_wake().is_some() {
+            let clock = self.states.store.clocks().now();
+            self.looks_for_straggler = false;
+            self.straggler =
+                Some(format!("a record of {at} has come after the timers up to {clock} had fired"));
+        }
+    }
+
     /// Calls the timer at hand, whose key is encoded.
     fn fire(&mut self, out: &mut EmittedRecords<R::Out, R::Side>, now: WallTime) {
         let hash = R::Key::hash(&view::<R::Key>(&self.encoded), 0);
@@ -284,6 +303,9 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
         self.at_key(meta.at, cx.wall, hash, out, |process, _, cx| {
             process.on_record(view.clone(), cx);
         });
+        if self.looks_for_straggler && meta.at < self.states.store.clocks().time_of_key(hash) {
+            self.on_straggler(meta.at);
+        }
     }
 
     /// No later record overtakes those that were released.
@@ -348,6 +370,7 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
             *left -= 1;
         }
         (self.timer, self.has_fired) = (timer, true);
+        self.has_event_timers |= matches!(timer, Timer::Event(_));
         self.fire(out, cx.wall);
         Ok(true)
     }
@@ -435,6 +458,10 @@ impl<R: Process, KF: KeyFn<R::In, R::Key>> StatefulOperator for ProcessStep<R, K
 
     fn table(&mut self) -> Option<&mut dyn TableCopy> {
         self.process.table()
+    }
+
+    fn take_straggler(&mut self) -> Option<String> {
+        self.straggler.take()
     }
 
     fn notice(&mut self) -> Option<String> {

@@ -19,6 +19,8 @@ pub enum Spans {
         windows: Windows,
         /// How long after 1970 one of them begins. It is shorter than the distance.
         offset: Duration,
+        /// True if the job has said that the distance may be longer than a window.
+        allows_gaps: bool,
     },
     /// Those of a calendar.
     Calendar {
@@ -37,7 +39,7 @@ impl fmt::Debug for Spans {
 
 impl From<Windows> for Spans {
     fn from(windows: Windows) -> Self {
-        Self::Even { windows, offset: Duration::ZERO }
+        Self::Even { windows, offset: Duration::ZERO, allows_gaps: false }
     }
 }
 
@@ -136,7 +138,7 @@ impl Spans {
     #[inline(always)]
     pub(crate) fn holding(&self, at: EventTime) -> WindowsAt {
         match self {
-            Self::Even { windows, offset } => even(*windows, *offset, at),
+            Self::Even { windows, offset, .. } => even(*windows, *offset, at),
             Self::Calendar { calendar, .. } => {
                 let next = calendar.window(at);
                 if let Some(window) = next {
@@ -159,7 +161,7 @@ impl Spans {
     /// Most records have the same as the one before, and to ask a calendar takes longer.
     #[inline(always)]
     pub(crate) fn holding_near(&self, at: EventTime, near: &mut Option<Window>) -> WindowsAt {
-        if let Self::Even { windows, offset } = self {
+        if let Self::Even { windows, offset, .. } = self {
             return even(*windows, *offset, at);
         }
         WindowsAt { at: at.0, next: self.only_near(at, near), size: 0, slide: 0 }
@@ -183,7 +185,7 @@ impl Spans {
     /// Times around this one that are all in the same windows.
     pub(crate) fn alike(&self, at: EventTime) -> Window {
         let alike = match self {
-            Self::Even { windows, offset } => {
+            Self::Even { windows, offset, .. } => {
                 // Windows begin and end only at multiples of the greatest common divisor.
                 let (mut step, mut rest) = (micros(windows.size), micros(windows.slide));
                 while rest > 0 {

@@ -36,8 +36,6 @@ const FIRST_CLOCK_SKEW_MAX: Duration = hours(10 * 365 * 24);
 pub(crate) enum ExpiryClock {
     /// Event time.
     Watermark,
-    /// Event time in a stream whose watermark never moves. No record can wait for that.
-    Stopped,
     /// The wall clock, in a stream without event time.
     Wall,
 }
@@ -204,7 +202,7 @@ impl<V: Owned> ExpiringValues<V> {
     /// True if to expire is only to forget. Another version of the job may emit values that this
     /// one does not, so there must be none.
     fn is_quiet(&self) -> bool {
-        self.value.is_none() && self.expiry.clock != ExpiryClock::Stopped
+        self.value.is_none()
     }
 
     /// Sets the timer of an expiry. Records that wait need it to run in time.
@@ -237,7 +235,7 @@ impl<V: Owned> ExpiringValues<V> {
                 ExpiryTarget::First
             }
             ExpiryClock::Watermark => self.place(now, cx),
-            ExpiryClock::Stopped | ExpiryClock::Wall => self.place_on_arrival(now, cx),
+            ExpiryClock::Wall => self.place_on_arrival(now, cx),
         };
         match (place, self.value) {
             (ExpiryTarget::Present | ExpiryTarget::First, Some(state)) => {

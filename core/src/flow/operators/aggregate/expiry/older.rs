@@ -7,7 +7,7 @@
 
 use alloc::vec::Vec;
 
-use super::{ExpiryClock, RecordTimes, ValueExpiry};
+use super::{RecordTimes, ValueExpiry};
 use crate::api::process::{MapState, ProcessContext, States};
 use crate::api::record::{Owned, Record};
 use crate::time::micros;
@@ -119,10 +119,6 @@ impl<V: Owned> OlderValues<V> {
 
     /// A timer that finds no value may have been set for another time to live.
     fn renew_timers<O: Record, S: Record>(&self, cx: &mut ProcessContext<'_, O, S>) {
-        if self.expiry.clock == ExpiryClock::Stopped {
-            // The input has ended, and a key may have too many values to list them for each timer.
-            return self.expiry.set_timer(i64::MAX, cx);
-        }
         for last in cx.map_keys(self.firsts) {
             self.expiry.set_timer(self.expiry.after(last), cx);
         }
