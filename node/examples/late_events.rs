@@ -1,12 +1,13 @@
 //! Windows over readings that arrive out of order. Late readings correct their windows, and
 //! readings that come too late go to files of their own.
 //!
-//! `cargo run --release -p gear-node --example late_events -- --readings 200000`
+//! `cargo run --release -p gear-node --example late_events -- --readings 200000 --keep-late`
 //!
 //! Most readings of the sensors arrive within five seconds, some within twenty, and a few after
 //! minutes. The result of a window is written when the watermark passes the end of the window. A
 //! reading that arrives up to fifteen seconds later corrects the result. Even later readings go to
 //! a folder of their own. So each reading is either in a window or in that folder, never in both.
+//! A reading that misses only some sliding windows is quarantined, which `--keep-late` accepts.
 //! `--epoch-interval` determines how soon results become visible.
 
 use std::io::Write as _;

@@ -342,6 +342,16 @@ impl Ended {
         self
     }
 
+    /// Asserts that the job has finished, and says that its results lack quarantined records.
+    ///
+    /// # Panics
+    /// If it ended in another way.
+    #[must_use]
+    pub fn incomplete(self) -> Self {
+        assert_eq!(self.code, Some(3), "{self:?}");
+        self.says(&["which are in the quarantine"])
+    }
+
     /// Asserts that the process failed, and that its error message contains all these texts.
     ///
     /// # Panics

@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use super::last_check::{LastCheck, RefusalVerdict};
+use super::last_check::LastCheck;
 use super::master::{AppMaster, send};
 use super::notices::{self, WarningTopic};
 use super::outcome::Outcome;
@@ -197,13 +197,25 @@ impl<F: Faults> AppMaster<F> {
         if !ending.finished {
             return self.end_app(Outcome::Stopped { epoch: Some(epoch) }, out);
         }
+        let Some(run) = self.run.as_mut() else { return };
+        run.closing = Some(ending);
+        let last = run.last.clone();
+        self.end_finished(last.as_deref(), Outcome::Finished { epoch }, out);
+    }
+
+    /// Ends an app whose `last` epoch has all of its input.
+    pub(super) fn end_finished(
+        &mut self,
+        last: Option<&EpochRecord>,
+        outcome: Outcome,
+        out: &mut Vec<Effect>,
+    ) {
         // A job in one process has a report of its quarantine, and judges by that.
-        if let Some(run) = self.run.as_mut().filter(|_| self.fleet.is_some()) {
-            (self.last_check, run.closing) =
-                (LastCheck::begin_check(&self.plan, run, out), Some(ending));
-        }
+        self.last_check = last.filter(|_| self.fleet.is_some()).and_then(|last| {
+            LastCheck::begin_check(&self.plan, self.run.as_ref(), last, outcome.clone(), out)
+        });
         if self.last_check.is_none() {
-            self.end_app(Outcome::Finished { epoch }, out);
+            self.end_app(outcome, out);
         }
     }
 
@@ -215,10 +227,9 @@ impl<F: Faults> AppMaster<F> {
         reply: StoreReply,
         out: &mut Vec<Effect>,
     ) {
-        let (Some(check), Some(run)) = (&mut self.last_check, &self.run) else { return };
-        let verdict = check.handle_stored(now, token, reply, &self.plan, run.last.as_deref(), out);
-        if let Some((RefusalVerdict(failure), AppEnding { epoch, .. })) = verdict.zip(run.closing) {
-            self.end_app(failure.map_or(Outcome::Finished { epoch }, Outcome::Failed), out);
+        let Some(check) = &mut self.last_check else { return };
+        if let Some(outcome) = check.handle_stored(now, token, reply, &self.plan, out) {
+            self.end_app(outcome, out);
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::effect::Effect;
 use crate::fault::{Fault, Faults};
 use crate::flow::logic::source::is_in_any_order;
 use crate::id::{ProcessorId, TaskId};
-use crate::message::{LateCounts, TaskDeployment};
+use crate::message::{QuarantineCount, TaskDeployment};
 use crate::request::Level;
 use crate::tally::{DueWarning, Tally};
 use crate::time::{Duration, Time};
@@ -32,13 +32,6 @@ const FIRST_EPOCH_INTERVALS: u32 = 10;
 /// But it waits no longer than this, unless its interval is longer.
 const FIRST_EPOCH_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// An app fails if most records of an operator are late in this many periods in a row, not counting
-/// those without records. One burst of old records must not stop it.
-const LATE_PERIODS_MAX: u32 = 6;
-const PERIOD: Duration = Duration::from_secs(10);
-/// Fewer late records than this never fail an app.
-const LATE_RECORDS_MIN: u64 = 100;
-
 /// What an app master knows about the order of its input.
 #[derive(Clone, Debug, Default)]
 pub(super) struct InputOrder {
@@ -46,39 +39,7 @@ pub(super) struct InputOrder {
     second_pass: BTreeSet<ProcessorId>,
     /// The first record of each source that was behind its watermark, in words.
     stragglers: BTreeMap<ProcessorId, String>,
-    shares: BTreeMap<ProcessorId, LateShare>,
     warnings: Tally<ProcessorId>,
-}
-
-/// How many of the recent records of an operator were late.
-#[derive(Clone, Debug, Default)]
-struct LateShare {
-    /// When the present period began, its records, and the late ones of these.
-    since: Time,
-    input: u64,
-    late: u64,
-    /// The last periods in which most records were late, and these records.
-    periods: u32,
-    late_in_periods: u64,
-}
-
-impl LateShare {
-    /// Takes the counts of a task. Returns how many records were late if that has lasted too long.
-    fn add(&mut self, now: Time, counts: &LateCounts) -> Option<u64> {
-        if self.input == 0 {
-            self.since = now;
-        }
-        (self.input, self.late) = (self.input + counts.input, self.late + counts.count);
-        if now.since(self.since) < PERIOD {
-            return None;
-        }
-        let Self { input, late, periods, late_in_periods, .. } = core::mem::take(self);
-        if 2 * late > input {
-            (self.periods, self.late_in_periods) = (periods + 1, late_in_periods + late);
-        }
-        let lasts = self.periods >= LATE_PERIODS_MAX && self.late_in_periods >= LATE_RECORDS_MIN;
-        lasts.then_some(self.late_in_periods)
-    }
 }
 
 /// The sources that decide the event time of a processor.
@@ -144,14 +105,50 @@ impl InputOrder {
 }
 
 impl<F: Faults> AppMaster<F> {
-    /// A source has read a record that is behind its watermark.
+    /// A source, or a `Process` with event timers, has got a record that is behind its watermark.
     pub(super) fn on_straggler(&mut self, task: TaskId, record: String, out: &mut Vec<Effect>) {
         let source = task.processor;
+        if self.plan.processors.iter().any(|it| it.id == source && !it.source) {
+            return self.on_record_behind_timers(task, record, out);
+        }
         let record = self.order.stragglers.entry(source).or_insert(record).clone();
         // A job that reads its late records expects some.
         if !clocks_behind(&self.plan, source).any(|it| it.reads_late) {
             self.begin_second_pass(&[source], &record, out);
         }
+    }
+
+    /// A `Process` decides for itself what is late, so only input that ends has a promise to keep.
+    fn on_record_behind_timers(&mut self, task: TaskId, first: String, out: &mut Vec<Effect>) {
+        let sources: Vec<_> = sources_of(&self.plan, task.processor).collect();
+        let ends = sources.iter().all(|source| source.is_bounded);
+        let reads_late =
+            |it: &&ProcessorPlan| clocks_behind(&self.plan, it.id).any(|it| it.reads_late);
+        if !ends || sources.iter().any(reads_late) {
+            return;
+        }
+        let sources: Vec<_> = sources.iter().map(|source| source.id).collect();
+        let uid = self.plan.uid(task).unwrap_or_default();
+        if !self.begin_second_pass(&sources, &format!("in `{uid}`, {first}"), out)
+            && !self.plan.keep_late
+        {
+            self.fail(self.late_in_bounded_input(&sources, uid, first), out);
+        }
+    }
+
+    fn late_in_bounded_input(
+        &self,
+        sources: &[ProcessorId],
+        uid: String,
+        first: String,
+    ) -> Failure {
+        let origin = sources.iter().find_map(|source| self.order.stragglers.get(source));
+        let origin = origin.map(|it| format!(" Before that, {it}.")).unwrap_or_default();
+        let restart = match self.fleet {
+            None => "start over with `--fresh --in-any-order`",
+            Some(_) => "submit a new app with `--in-any-order` and a new place for its output",
+        };
+        Failure::LateInBoundedInput { uid, first, origin, restart }
     }
 
     /// A source has ended. The first epoch need not wait any longer if no other one is left that
@@ -165,19 +162,16 @@ impl<F: Faults> AppMaster<F> {
         }
     }
 
-    /// Takes the counts of a task's snapshot. False if that snapshot must not commit.
+    /// Takes the late records of a task's snapshot, and how many there were if they have been most
+    /// records for too long. False if that snapshot must not commit.
     pub(super) fn accepts_late(
         &mut self,
         now: Time,
         task: TaskId,
-        late: LateCounts,
+        late: QuarantineCount,
+        lasting: Option<u64>,
         out: &mut Vec<Effect>,
     ) -> bool {
-        // A user has asked for these records, and hears what has become of them.
-        if self.replays.count_late(late.count) {
-            return true;
-        }
-        let lasting = self.order.shares.entry(task.processor).or_default().add(now, &late);
         let Some(first) = late.first else { return true };
         let uid = self.plan.uid(task).unwrap_or_default();
         let sources: Vec<_> = sources_of(&self.plan, task.processor).collect();
@@ -196,13 +190,7 @@ impl<F: Faults> AppMaster<F> {
         let failure = if let Some(late) = lasting.filter(|_| !ends) {
             Failure::MostlyLate { uid, late, first }
         } else {
-            let origin = sources.iter().find_map(|source| self.order.stragglers.get(source));
-            let origin = origin.map(|it| format!(" Before that, {it}.")).unwrap_or_default();
-            let restart = match self.fleet {
-                None => "start over with `--fresh --in-any-order`",
-                Some(_) => "submit a new app with `--in-any-order` and a new place for its output",
-            };
-            Failure::LateInBoundedInput { uid, first, origin, restart }
+            self.late_in_bounded_input(&sources, uid, first)
         };
         self.fail(failure, out);
         false
@@ -258,32 +246,5 @@ impl<F: Faults> AppMaster<F> {
         run.roll_backs = roll_backs;
         run.counts.clear();
         true
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The second at which an app fails whose operator has these counts in each second.
-    fn failure(counts: impl Fn(u64) -> (u64, u64)) -> Option<u64> {
-        let mut share = LateShare::default();
-        (0..600).find(|second| {
-            let (input, count) = counts(*second);
-            let now = Time::ZERO + Duration::from_secs(*second);
-            share.add(now, &LateCounts { input, count, first: None }).is_some()
-        })
-    }
-
-    #[test]
-    fn only_a_minute_of_mostly_late_records_fails_an_app() {
-        assert_eq!(failure(|_| (10, 6)), Some(65));
-        assert_eq!(failure(|_| (10, 5)), None);
-        let burst = |second| if second == 3 { (9_000, 9_000) } else { (0, 0) };
-        assert_eq!(failure(burst), None);
-        let with_breaks = |second| (10, if second % 60 < 30 { 10 } else { 0 });
-        assert_eq!(failure(with_breaks), None);
-        let few = |second| if second % 20 == 0 { (1, 1) } else { (0, 0) };
-        assert_eq!(failure(few), None);
     }
 }

@@ -24,6 +24,7 @@ use super::regions::{LastMove, Region, regions};
 use super::replays::ReplayRequests;
 use super::savepoints::AppSavepoints;
 use super::scale::{AppParallelism, ENDS};
+use super::shares::QuarantineShares;
 use super::spread::SpreadTimer;
 use super::tails::TailRequests;
 use super::takeover::task_of_message;
@@ -63,6 +64,7 @@ pub struct AppMaster<F: Faults = NoFaults> {
     pub(super) merger: QuarantineMerger,
     /// The last check of an app that has finished.
     pub(super) last_check: Option<LastCheck>,
+    pub(super) shares: QuarantineShares,
     pub(super) scaling: AppParallelism,
     /// None without a range of executors.
     pub(super) autoscaler: Option<Autoscaler>,
@@ -187,6 +189,7 @@ impl<F: Faults> AppMaster<F> {
             replays: ReplayRequests::new(),
             merger: QuarantineMerger::new(),
             last_check: None,
+            shares: QuarantineShares::default(),
             autoscaler: None,
             spreading: SpreadTimer::default(),
             inheritance: VersionHandover::default(),
@@ -338,7 +341,7 @@ impl<F: Faults> AppMaster<F> {
         }
         if let Message::Snapshot { snapshot, .. } | Message::Finished { snapshot, .. } =
             &mut message
-            && !self.accepts_late(now, task, core::mem::take(&mut snapshot.late), out)
+            && !self.accepts_snapshot(now, task, snapshot, out)
         {
             return;
         }
@@ -421,7 +424,7 @@ impl<F: Faults> AppMaster<F> {
             let (epoch, app) = (*epoch, &self.plan.identity.app);
             let text = format!("`{app}` had finished before, with {epoch}: nothing is left to do");
             notice(Level::Info, text, out);
-            return self.end_app(Outcome::AlreadyFinished { epoch }, out);
+            return self.end_finished(record, Outcome::AlreadyFinished { epoch }, out);
         }
         if let (None, Some(folder)) = (record, &self.plan.from) {
             return self.savepoints.begin_from(folder, history.clone(), out);

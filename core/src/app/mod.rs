@@ -33,6 +33,7 @@ pub mod reports;
 mod requests;
 mod savepoints;
 mod scale;
+mod shares;
 mod spread;
 mod status;
 mod tails;
@@ -44,6 +45,7 @@ mod timers;
 
 pub(crate) use fleet::{EXECUTORS_WAIT, seat_among};
 pub use job::{SourceError, plan_job};
+pub use last_check::MissingRecords;
 pub use master::AppMaster;
 pub use outcome::{AppProgress, Failure, OpenEpoch, Outcome};
 pub use previous_runs::{EarlierRuns, NextRun, RerunRefusal};

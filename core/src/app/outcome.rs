@@ -85,8 +85,7 @@ pub enum Failure {
     /// A record of input that ends is late, and the job cannot read that input again by itself.
     #[error(
         "the results of `{uid}` would be incomplete, because {first}.{origin} For complete \
-         results, {restart}. To go on with these, add `--keep-late`: the late records then stay \
-         in the quarantine"
+         results, {restart}. To go on with these, add `--keep-late`"
     )]
     LateInBoundedInput {
         /// The operator.
@@ -112,11 +111,41 @@ pub enum Failure {
         /// What one of them has missed.
         first: String,
     },
+    /// A processor has refused most of its records for a minute.
+    #[error(
+        "`{uid}` has refused most of its records for a minute, {refused} of them, so its results \
+         are far from complete. For example, {first}. Correct the job or its input, and then \
+         replay the quarantine. To go on with such records, read `.dead_letters()` or add \
+         `--on-bad-record keep`"
+    )]
+    MostlyRefused {
+        /// The processor.
+        uid: String,
+        /// How many of its last records it has refused.
+        refused: u64,
+        /// Why it has refused one of them.
+        first: String,
+    },
+    /// The input has ended, and the quarantine has records that the job has refused.
+    #[error(
+        "the job has written all its output, but its results lack records that it has refused, \
+         which are in the quarantine: {refused} in all. For example in `{operator}`: {first}. \
+         Correct the job or its input, or read `.dead_letters()`. To accept such results, add \
+         `--on-bad-record keep`"
+    )]
+    EndedWithRefused {
+        /// One operator that has refused records.
+        operator: String,
+        /// The refused records of all operators.
+        refused: u64,
+        /// Why it has refused one of them.
+        first: String,
+    },
     /// The input has ended, and the quarantine has late records.
     #[error(
         "the job has written all its output, but the results of `{uid}` lack late records, which \
          are in the quarantine: {late} in all. For example, {first}. Raise the time in \
-         `Watermarks::bounded(..)`, or read `.late()`. For a pipe that is not sorted by time, add \
+         `Watermarks::bounded(..)`. For a pipe that is not sorted by time, add \
          `--in-any-order`. To accept such results, add `--keep-late`"
     )]
     EndedWithLate {
@@ -127,7 +156,7 @@ pub enum Failure {
         /// What one of them has missed.
         first: String,
     },
-    /// The input has ended, and the quarantine, which may have late records, cannot be read.
+    /// The input has ended, and the quarantine cannot be read.
     #[error(
         "the job has written all its output, but its results may be incomplete: it has \
          quarantined records, and the quarantine cannot be read ({reason}). Check the checkpoint \

@@ -56,6 +56,8 @@ pub struct AppPlan {
     pub fall_back: bool,
     /// True if the user accepts results that lack late records, which stay in the quarantine.
     pub keep_late: bool,
+    /// The same for the records that the job refuses.
+    pub keep_refused: bool,
     /// True if the user wants all bounded sources to be read in any order.
     pub in_any_order: bool,
     /// True if all tasks can start again without a trace before the first commit: each source
@@ -195,6 +197,7 @@ impl AppPlan {
             drop_state: false,
             fall_back: false,
             keep_late: false,
+            keep_refused: false,
             in_any_order: false,
             can_repeat: false,
             from: None,

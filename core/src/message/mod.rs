@@ -336,8 +336,8 @@ pub enum Message {
         /// The newest first.
         records: Vec<TailRecord>,
     },
-    /// Executor to app master: this task of a bounded source has read its first record that is
-    /// behind its watermark.
+    /// Executor to app master: this task of a bounded source, or of a `Process` with event timers,
+    /// has got its first record that is behind its watermark.
     Straggler {
         /// The task.
         task: TaskId,
@@ -571,19 +571,27 @@ pub struct TaskSnapshot {
     /// The results of quarantine objects that the task has taken since the last epoch that it knew
     /// to be committed.
     pub replayed: Vec<Replayed>,
-    /// The late records that it has quarantined since its last snapshot. The log does not keep
-    /// this.
-    pub late: LateCounts,
+    /// What it has quarantined since its last snapshot. The log does not keep this.
+    pub recent: Box<RecentQuarantine>,
 }
 
-/// How many of the records of a task were late, and are in the quarantine.
+/// How many of the recent records of a task are in the quarantine.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LateCounts {
-    /// The records that it has got.
+pub struct RecentQuarantine {
+    /// The records that it has got from other tasks.
     pub input: u64,
     /// The late ones.
+    pub late: QuarantineCount,
+    /// Those that it has refused.
+    pub refused: QuarantineCount,
+}
+
+/// How many records a task has quarantined for one cause.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuarantineCount {
+    /// Their number.
     pub count: u64,
-    /// What the first of them has missed.
+    /// The error of the first one.
     pub first: Option<String>,
 }
 

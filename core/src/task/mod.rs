@@ -569,7 +569,7 @@ impl<F: Faults> Task<F> {
                 // It had finished, and a new version of the job gives it more to read.
                 self.finished_before = false;
                 self.gate.count_batch(input, &batch);
-                self.snapshots.late.input += u64::from(batch.count());
+                self.snapshots.recent.input += u64::from(batch.count());
                 let port = self.gate.channels[input].port;
                 self.work = Some(Work { batch, cursor: 0, port, channel: input as u32 });
                 Ok(())

@@ -14,11 +14,9 @@ use crate::time::{Duration, Time, seconds};
 const LOAD_REPORT_EVERY: Duration = seconds(3);
 
 impl<F: Faults> Task<F> {
-    /// Tells the app master of the first record of a bounded source that was out of order.
+    /// Tells the app master of the first record that was out of order.
     pub(super) fn report_straggler(&mut self, fx: &mut Vec<Effect>) {
-        if self.is_source
-            && let Some(record) = self.logic.take_straggler()
-        {
+        if let Some(record) = self.logic.take_straggler() {
             let (task, attempt) = (self.info.task, self.info.attempt);
             let message = Message::Straggler { task, attempt, record };
             fx.push(Effect::Send { to: Place::AppMaster, message });

@@ -246,6 +246,7 @@ pub(crate) fn plan(job: &Job, incarnation: u64, executors: u32) -> AppPlan {
     let mut plan =
         plan_job(job, identity, incarnation, placement, &mut NoFiles).expect("it has sources");
     plan.epoch_interval = Some(Duration::from_millis(100));
+    plan.keep_refused = true;
     plan
 }
 

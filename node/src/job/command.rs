@@ -23,6 +23,9 @@ use crate::runtime::drivers::guard::CatchPanic;
 use crate::runtime::print::log::start_logging;
 use crate::runtime::{print, quarantine};
 
+/// The exit code of a job that has finished, and whose results lack quarantined records.
+const INCOMPLETE: u8 = 3;
+
 /// The options type of a job without options of its own.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct NoOptions {}
@@ -264,6 +267,10 @@ impl<'a> ParsedCommand<'a> {
                     own_command("--show-quarantine")
                 )),
             }
+        }
+        if let Some(failure) = report.incomplete(&self.runtime) {
+            print::tell(format_args!("{name}: {failure}"));
+            return ExitCode::from(INCOMPLETE);
         }
         // The exit code by which a shell reports a process that an interrupt has ended.
         if stopped { ExitCode::from(130) } else { ExitCode::SUCCESS }

@@ -64,7 +64,7 @@ pub struct RuntimeOptions {
 
     /// What to do with a record that cannot be decoded or whose operator panics
     #[arg(long, env = "GEAR_ON_BAD_RECORD", value_name = "POLICY", value_enum,
-          default_value_t = BadRecord::Keep)]
+          default_value_t = BadRecord::Report)]
     pub on_bad_record: BadRecord,
 
     /// Accept results that lack late records: keep these in the quarantine, and neither stop nor
@@ -156,7 +156,10 @@ impl From<GuaranteeOption> for Guarantee {
 /// What happens to a bad record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum BadRecord {
-    /// Quarantine it with its context, and continue
+    /// Quarantine it with its context, and continue; but end with exit code 3, and stop if most
+    /// records are bad for a minute
+    Report,
+    /// Quarantine it, and accept results that lack it
     Keep,
     /// Stop the job
     Fail,
@@ -174,7 +177,7 @@ impl Default for RuntimeOptions {
             checkpoints: None,
             memory: None,
             guarantee: None,
-            on_bad_record: BadRecord::Keep,
+            on_bad_record: BadRecord::Report,
             keep_late: false,
             in_any_order: false,
             quarantine: None,

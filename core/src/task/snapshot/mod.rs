@@ -19,7 +19,7 @@ use crate::flow::outputs::layouts::Layouts;
 use crate::flow::state::{LastObjects, SnapshotWriter};
 use crate::id::{Attempt, Epoch, TaskId, Token};
 use crate::limits::{QUARANTINED_RECORDS_MAX, SNAPSHOT_ENTRIES_PER_SLICE};
-use crate::message::{EpochStart, LateCounts, Message, Replayed, TaskSnapshot};
+use crate::message::{EpochStart, Message, RecentQuarantine, Replayed, TaskSnapshot};
 use crate::request::{Blob, Place, StoreReply};
 use crate::time::{Duration, Time};
 
@@ -68,7 +68,7 @@ pub(crate) struct TaskSnapshots {
     /// Those since the task was started that were not late.
     refused: u64,
     /// Since the last barrier.
-    pub(super) late: LateCounts,
+    pub(super) recent: RecentQuarantine,
     /// Commits that wait for I/O: the epoch, and the last request of its commit.
     committing: VecDeque<(Epoch, Token)>,
     /// The last report, for an app master that did not get it.
@@ -154,7 +154,7 @@ impl TaskSnapshots {
             quarantine: UncommittedQuarantine::new::<F>(),
             quarantined,
             refused: 0,
-            late: LateCounts::default(),
+            recent: RecentQuarantine::default(),
             committing: VecDeque::new(),
             finished: None,
         }
@@ -249,18 +249,21 @@ impl TaskSnapshots {
     pub(crate) fn add_quarantined(&mut self, entries: Vec<Quarantined>) -> Result<(), String> {
         self.quarantined += entries.len() as u64;
         for entry in &entries {
+            let RecentQuarantine { late, refused, .. } = &mut self.recent;
+            let recent = if entry.is_late() { late } else { refused };
+            recent.count += 1;
+            recent.first.get_or_insert_with(|| entry.error.clone());
             if entry.is_late() {
-                self.late.count += 1;
-                self.late.first.get_or_insert_with(|| entry.error.clone());
-            } else if self.refused == QUARANTINED_RECORDS_MAX {
+                continue;
+            }
+            if self.refused == QUARANTINED_RECORDS_MAX {
                 return Err(format!(
                     "more than {QUARANTINED_RECORDS_MAX} records were quarantined, the last one by \
                      `{}`: {}. Correct the job or its input, then start again",
                     entry.operator, entry.error
                 ));
-            } else {
-                self.refused += 1;
             }
+            self.refused += 1;
         }
         self.quarantine.add(entries);
         Ok(())
@@ -322,7 +325,7 @@ impl TaskSnapshots {
             quarantined: self.quarantined,
             records,
             replayed,
-            late: core::mem::take(&mut self.late),
+            recent: core::mem::take(&mut self.recent).into(),
             ..TaskSnapshot::default()
         };
         let (mut objects, mut bytes) = (0, 0);

@@ -245,9 +245,11 @@ fn whole(folder: &Path) -> String {
 /// text: a state folder belongs to one job with one set of arguments.
 ///
 /// # Errors
-/// [`RunError`], for the user.
+/// [`RunError`], for the user. It is also an error if the job has finished, and its results lack
+/// quarantined records that `options` do not accept.
 pub fn run(job: &Job, arguments: &str, options: &RuntimeOptions) -> Result<Report, RunError> {
-    run_with(job, &Arguments::whole(arguments), options)
+    let report = run_with(job, &Arguments::whole(arguments), options)?;
+    report.incomplete(options).map_or(Ok(report), |failure| Err(RunError::Failed(failure)))
 }
 
 /// As [`run`], with the arguments of a command line.
@@ -348,12 +350,13 @@ pub(crate) fn run_with(
         );
         notice(Level::Warning, &text);
     }
-    if report.quarantined > 0 {
+    // The counts of tasks lack what an earlier run has quarantined, if that one has finished.
+    if report.quarantined > 0 || report.has_finished() {
         match crate::runtime::quarantine::kinds(objects.as_ref()) {
             Ok(kinds) => {
                 report.refused.splice(0..0, kinds);
             }
-            Err(reason) if matches!(report.outcome, Outcome::Finished { .. }) => {
+            Err(reason) if report.has_finished() => {
                 return Err(RunError::Failed(Failure::UnreadQuarantine { reason }));
             }
             // No exit status depends on them, and the report has their number.
@@ -375,23 +378,7 @@ pub(crate) fn run_with(
             ))
         })?;
     }
-    let late = || lacks_late(job, &report).filter(|_| !options.keep_late);
-    all_refused(job, &report).or_else(late).map_or(Ok(report), Err)
-}
-
-/// The error for a job that has finished, and whose quarantine has late records of an operator
-/// whose `.late()` it does not read.
-fn lacks_late(job: &Job, report: &Report) -> Option<RunError> {
-    let is_expected = |operator: &String| {
-        job.graph
-            .with_ids()
-            .any(|(id, it)| it.operators.contains(operator) && job.graph.reads_late(id))
-    };
-    let kinds = report.refused.iter().filter(|it| it.are_late() && !is_expected(&it.operator));
-    let most = kinds.clone().max_by_key(|kind| kind.count)?;
-    let (uid, first) = (most.operator.clone(), most.reason.clone());
-    let failure = Failure::EndedWithLate { uid, late: kinds.map(|kind| kind.count).sum(), first };
-    matches!(report.outcome, Outcome::Finished { .. }).then_some(RunError::Failed(failure))
+    all_refused(job, &report).map_or(Ok(report), Err)
 }
 
 /// The error for a job that has finished, and of which a typed source has yielded no record.
@@ -517,7 +504,7 @@ pub(crate) fn state_folder(name: &str, options: &RuntimeOptions) -> PathBuf {
 
 pub(crate) fn program(job: &Job, options: &RuntimeOptions) -> Program {
     let quarantine = match options.on_bad_record {
-        BadRecord::Keep => QuarantinePolicy::Keep,
+        BadRecord::Report | BadRecord::Keep => QuarantinePolicy::Keep,
         BadRecord::Fail => QuarantinePolicy::Fail,
     };
     let align = options.guarantee() == Guarantee::ExactlyOnce;
@@ -608,6 +595,7 @@ pub(crate) fn plan(
     plan.drop_state = options.drop_state;
     plan.fall_back = options.fall_back;
     (plan.keep_late, plan.in_any_order) = (options.keep_late, options.in_any_order);
+    plan.keep_refused = options.on_bad_record == BadRecord::Keep;
     Ok(plan)
 }
 

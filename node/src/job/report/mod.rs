@@ -6,10 +6,11 @@ pub(super) mod progress;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use gear_core::app::{AppProgress, Outcome};
+use gear_core::app::{AppProgress, Failure, MissingRecords, Outcome};
 use gear_core::id::{Epoch, TaskId};
 use gear_core::task::Figures;
 
+use crate::job::options::{BadRecord, RuntimeOptions};
 use crate::runtime::quarantine::refused::RefusedRecords;
 
 /// The most kinds of refused records that are described.
@@ -78,6 +79,20 @@ impl Report {
             state: PathBuf::new(),
             quarantine_file: None,
         }
+    }
+
+    /// True if the job has read all of its input, in this run or in an earlier one.
+    pub(crate) const fn has_finished(&self) -> bool {
+        matches!(self.outcome, Outcome::Finished { .. } | Outcome::AlreadyFinished { .. })
+    }
+
+    /// What the results of a job that has finished lack, unless the user has accepted that.
+    pub(crate) fn incomplete(&self, options: &RuntimeOptions) -> Option<Failure> {
+        let mut missing = MissingRecords::default();
+        for kind in self.refused.iter().filter(|it| !it.are_dead_letters && self.has_finished()) {
+            missing.add(kind.are_late(), kind.count, &kind.operator, &kind.reason);
+        }
+        missing.failure(options.keep_late, options.on_bad_record == BadRecord::Keep)
     }
 
     /// The run in one line.

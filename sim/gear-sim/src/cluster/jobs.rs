@@ -98,6 +98,6 @@ pub(crate) fn app_plan(
     plan.epoch_interval = jobs.epoch_interval();
     plan.guarantee = jobs.guarantee();
     // The checks compare the output, and say themselves if late records have changed it.
-    plan.keep_late = true;
+    (plan.keep_late, plan.keep_refused) = (true, true);
     Ok(plan)
 }
