@@ -92,12 +92,11 @@ impl RefusedRecord {
         self.fate == RecordFate::Quarantined
     }
 
-    /// Warns that a test passes in spite of this panic, and names the calls that change that.
-    pub fn warn(&self, to_fail: &str, to_allow: &str) {
+    /// Warns that a test passes in spite of this panic, and names the call that ends the warning.
+    pub fn warn(&self, to_allow: &str) {
         let fate = match self.fate {
-            RecordFate::Quarantined => {
-                &format!("the record was quarantined: add {to_fail} to fail")
-            }
+            // That fails the test, unless it expects it.
+            RecordFate::Quarantined => return,
             RecordFate::DeadLetter => "the record became a dead letter",
             RecordFate::AskedAgain => "the request counts as failed, and is retried",
             RecordFate::Passed => "a second attempt with the same record has worked",

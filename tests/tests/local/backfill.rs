@@ -166,7 +166,7 @@ fn files_that_are_sorted_by_key_lose_no_record_and_are_named_once() {
     (0..4).for_each(|it| room.write(&format!("in/{it}.log"), by_key(it * 9..it * 9 + 9, 1_000)));
     // A probe meets these lines first: one is refused, and the other one panics.
     room.write("in/bad.log", format!("none\n5\n{}", by_key(36..37, 1_000)));
-    let ended = run(&room, "in/*.log --sorted --parallelism 2").0.ok();
+    let ended = run(&room, "in/*.log --sorted --parallelism 2").0.incomplete();
     assert_eq!(room.lines("out").len(), 37_000);
     assert_eq!(ended.summary("quarantined"), 2, "{ended:?}");
     assert_eq!(ended.err.matches("is not in the order of its time").count(), 1, "{ended:?}");

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
-use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use gear_connectors::kit;
@@ -333,9 +332,7 @@ fn a_sink_that_is_not_idempotent_has_a_short_example() {
 
 /// The next test reads what this one prints.
 #[test]
-fn a_test_passes_in_spite_of_a_panic() {
-    // Elsewhere its warnings would be noise.
-    let is_read = std::env::args().any(|it| it == "--exact");
+fn a_test_passes_in_spite_of_a_panic_only_if_it_says_so() {
     let check = |cluster: Cluster<'_, NoOptions>| {
         cluster.input("events", [event(0)]).check(Seeds::first(1))
     };
@@ -347,21 +344,9 @@ fn a_test_passes_in_spite_of_a_panic() {
     };
     assert_eq!(check(cluster(Bug::Panic).allow_bad_records()).records, 0);
     assert_eq!(harness().quarantined().len(), 1);
-    if is_read {
-        check(cluster(Bug::Panic));
-        harness();
+    for message in [failure(|| check(cluster(Bug::Panic))), failure(|| drop(harness()))] {
+        assert!(message.starts_with(PANIC), "{message}");
     }
-}
-
-#[test]
-fn such_a_test_prints_a_warning_that_is_not_captured() {
-    let name = "causes::a_test_passes_in_spite_of_a_panic";
-    let ran = Command::new(std::env::current_exe().unwrap()).args(["--exact", name]).output();
-    let ran = ran.unwrap();
-    let said = String::from_utf8_lossy(&ran.stderr);
-    assert!(ran.status.success() && said.matches(PANIC).count() == 2, "{said}");
-    let advice = [".expect_no_bad_records()", "BadRecord::Fail", name];
-    assert!(advice.iter().all(|it| said.contains(it)), "{said}");
 }
 
 #[test]

@@ -58,7 +58,7 @@ fn a_run_fails_only_if_its_source_refuses_all_records() {
     let ended = room.run(&["total", "in", "--parallelism", "2"]);
     let _ = ended.refused(&["`changes` has refused all of its 2 records", "expected i64"]);
     room.write("in/b.json", change(1_700_000_000, 1, 5));
-    assert_eq!(room.run(&["total", "in", "--fresh"]).ok().summary("quarantined"), 2);
+    assert_eq!(room.run(&["total", "in", "--fresh"]).incomplete().summary("quarantined"), 2);
 }
 
 #[test]

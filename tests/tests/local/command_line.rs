@@ -51,9 +51,9 @@ fn explain_shows_the_graph_and_runs_nothing() {
 }
 
 #[test]
-fn explain_shows_what_the_author_should_check() {
-    let explained = Room::new(HOSTILE).run(&["--case", "unread", "--explain"]).ok();
-    let explained = explained.says(&["output `branch1` of `some` is not read"]);
+fn explain_refuses_a_graph_that_would_lose_records() {
+    let explained = Room::new(HOSTILE).run(&["--case", "unread", "--explain"]);
+    let explained = explained.refused(&["nothing reads the output `branch1` of `some`"]);
     assert!(!explained.err.contains("`late`"), "no record is late yet: {}", explained.err);
 }
 
@@ -87,7 +87,7 @@ fn with_environment(room: &Room, variables: &[(&str, &str)], arguments: &[&str])
 fn options_come_from_the_environment_and_the_command_line_wins() {
     let room = room();
     let variables = [("GEAR_STATE", "my-state"), ("GEAR_QUIET", "true"), ("GEAR_PARALLELISM", "2")];
-    let ended = with_environment(&room, &variables, &["text.txt"]).ok();
+    let ended = with_environment(&room, &variables, &["text.txt"]).incomplete();
     assert!(room.path("my-state/log").exists(), "{ended:?}");
     assert!(!ended.err.contains("finished: "), "{ended:?}");
     assert_eq!(room.table("out")["a"], "2");

@@ -37,8 +37,9 @@ fn each_late_event_is_in_a_window_or_in_the_late_folder() {
     for (parallelism, readings) in [("1", 30_000), ("3", 30_000)] {
         let room = Room::new(env!("CARGO_BIN_EXE_job_late_events"));
         let number = readings.to_string();
-        let ended =
-            room.run(&["--readings", &number, "--parallelism", parallelism, "--out", "out"]).ok();
+        let ended = room
+            .run(&["--readings", &number, "--parallelism", parallelism, "--out", "out"])
+            .incomplete();
         let late = room.lines("out/late").len() as i64;
         assert!(late > 0 && ended.out.contains("readings came too late"), "{ended:?}");
         assert_eq!(in_windows(&room.lines("out/per_10s")) + late, readings, "{parallelism}");

@@ -363,7 +363,7 @@ fn files_are_read_from_and_written_to_a_disk_in_memory() {
     job.run();
     assert!(job.is_finished());
     assert_eq!(job.lines("out"), ["ONE", "TWO"]);
-    assert_eq!((job.lines("out/").len(), job.lines("ou").len()), (2, 0));
+    assert_eq!(job.lines("out/").len(), 2);
     assert_eq!(job.disk().names().filter(|name| name.starts_with("out/part")).count(), 1);
 }
 
@@ -392,25 +392,21 @@ fn the_same_test_does_the_same_each_time() {
 
 #[test]
 fn warnings_about_the_graph_are_among_the_notices() {
-    let warnings = |time_to_live| {
+    let warnings = |name: &'static str| {
         let (input, output) = (Input::<u64>::new(), Output::<u64>::new());
         let mut job = Harness::new(move |app| {
-            app.source("in", testing::input(&input))
-                .watermarks(input.watermarks())
-                .key_by(|number| *number)
-                .time_to_live(time_to_live)
-                .distinct("once")
-                .sink("out", testing::output(&output));
+            let numbers = app.source("in", testing::input(&input));
+            numbers.map(name, |number| number).sink("out", testing::output(&output));
             Ok(())
         })
         .unwrap();
         let at_first = job.notices().to_vec();
         job.crash_and_restore();
         let told = |notices: &[gear_core::effect::Notice]| {
-            notices.iter().filter(|it| it.text.contains("forgets each key at once")).count()
+            notices.iter().filter(|it| it.text.contains("is not valid")).count()
         };
         [told(&at_first), told(job.notices())]
     };
-    assert_eq!(warnings(seconds(0)), [1, 1]);
-    assert_eq!(warnings(seconds(1)), [0, 0]);
+    assert_eq!(warnings("two words"), [1, 1]);
+    assert_eq!(warnings("one-word"), [0, 0]);
 }

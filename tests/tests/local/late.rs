@@ -4,6 +4,7 @@ use gear_core::api::record::Meta;
 use gear_core::api::source::{Advance, Partition, Source, SourceConnector, SourceContext};
 use gear_core::api::{Files, IoError};
 use gear_core::time::Time;
+use gear_node::BadRecord;
 use gear_node::prelude::*;
 use gear_node::testing::{self, Harness, Input, QuarantineCause};
 
@@ -114,6 +115,76 @@ fn a_straggler_after_a_commit_fails_the_job_before_the_next_one() {
     assert_eq!(job.output::<u64>("out"), [59]);
 }
 
+/// Counts the records of each minute with a timer.
+#[derive(Clone, Default)]
+struct Minutes {
+    count: ValueState<u64>,
+}
+
+impl Process for Minutes {
+    type Key = i64;
+    type In = i64;
+    type Out = u64;
+    type Side = ();
+
+    fn open(&mut self, states: &mut States) {
+        self.count = states.value("count");
+    }
+
+    fn on_record(&mut self, second: i64, cx: &mut ProcessContext<'_, u64, ()>) {
+        cx.set(self.count, &(cx.get(self.count).unwrap_or(0) + 1));
+        cx.set_event_timer(at(second / 60 * 60 + 60));
+    }
+
+    fn on_event_timer(&mut self, _: EventTime, _: i64, cx: &mut ProcessContext<'_, u64, ()>) {
+        cx.emit(cx.get(self.count).unwrap_or(0));
+        cx.set(self.count, &0);
+    }
+}
+
+#[test]
+#[should_panic(expected = "the results of `minutes` would be incomplete, because a record of")]
+fn a_straggler_behind_the_timers_of_a_process_fails_a_job_that_has_committed() {
+    let setup = Harness::setup(|app| {
+        app.source("seconds", Straggling::default())
+            .watermarks(Watermarks::monotonic())
+            .key_by(|second| second / 60)
+            .process("minutes", Minutes::default())
+            .sink("out", blackhole::sink());
+        Ok(())
+    });
+    let mut job = setup.start().expect("it starts");
+    job.epoch();
+    job.advance(seconds(1));
+}
+
+#[test]
+fn a_live_job_stops_when_it_has_refused_most_records_for_a_minute() {
+    let seconds_until_failure = |policy: Option<BadRecord>, bad_of_ten: i64| {
+        let input = Input::<i64>::new();
+        let setup = Harness::setup(|app| {
+            app.source("in", generate::from_fn(0, 1, |_| 0_i64))
+                .parse("parse", |number| u8::try_from(*number))
+                .sink("out", blackhole::sink());
+            Ok(())
+        });
+        let setup = policy.into_iter().fold(setup, |setup, it| setup.on_bad_record(it));
+        let mut job = setup.pushed_input("in", &input).start().expect("it starts");
+        let failed = (0..100).find(|_| {
+            (0..10_i64).for_each(|number| input.push(number - bad_of_ten, at(0)));
+            let epoch = std::panic::AssertUnwindSafe(|| job.epoch());
+            std::panic::catch_unwind(epoch).is_err()
+        });
+        assert_ne!(job.quarantined(), []);
+        failed.map(|second| (second, job.try_run().expect_err("it has failed").to_string()))
+    };
+    let (second, error) = seconds_until_failure(None, 6).expect("it fails");
+    assert!((60..70).contains(&second), "{second}");
+    assert!(error.contains("has refused most of its records for a minute"), "{error}");
+    assert_eq!(seconds_until_failure(None, 5), None);
+    assert_eq!(seconds_until_failure(Some(BadRecord::Keep), 10), None);
+}
+
 #[test]
 fn a_late_record_of_a_live_source_is_in_the_quarantine_once() {
     let input = Input::new();
@@ -159,7 +230,8 @@ fn a_live_job_is_refused_whose_corrections_would_be_late_for_the_next_window() {
                 false => counts.count("counts").map("count", |(.., count)| count).fork(),
             };
             let windows = Tumbling::of(minutes(1)).allowed_lateness(seconds(lateness));
-            counts.key_by(|_| ()).window(windows).count("next").sink("out", blackhole::sink());
+            let results = counts.key_by(|_| ()).append_only();
+            results.window(windows).count("next").sink("out", blackhole::sink());
             Ok(())
         })
     };

@@ -63,8 +63,9 @@ fn every_function_of_a_job_records_to_its_own_job() {
     other.run();
     job.advance(seconds(2));
     let metrics = job.metrics();
-    let counts = ["described", "opened", "alarms", "blocked"].map(|name| metrics.counter(name));
-    assert_eq!(counts, [0, 2, 4, 45]);
+    let counts = ["opened", "alarms", "blocked"].map(|name| metrics.counter(name));
+    assert_eq!(counts, [2, 4, 45]);
+    assert!(metrics.all().iter().all(|series| series.name != "described"));
     assert_eq!(metrics.label("key", 3).counter("alarms"), 1);
     assert_eq!(metrics.gauge("last"), Some(9.0));
     assert_eq!(metrics.histogram("asked").counts, [(3.0, 4), (f64::INFINITY, 6)]);

@@ -331,15 +331,17 @@ fn a_log_file_has_no_colours_and_standard_output_only_the_output() {
 fn the_end_of_a_run_names_the_first_bad_record_of_each_kind() {
     let room = Room::new(WORD_COUNT);
     room.write("in/text.txt", b"a\nb\n\xff\n\xfe\n");
-    let ended = room.run(&["in", "--quiet"]).ok();
+    let ended = room.run(&["in", "--quiet"]).incomplete();
     let command = "in --show-quarantine";
     let ended = ended.says(&["2 quarantined records of `lines`", "line 3 of in/text.txt", command]);
     let shown = room.run(&["in", "--show-quarantine"]).ok();
     assert_eq!(shown.out.lines().count(), 2, "{ended:?}{shown:?}");
+    let _ = room.run(&["in"]).incomplete().says(&["finished before", "--on-bad-record keep"]);
+    let _ = room.run(&["in", "--on-bad-record", "keep"]).ok();
 
     let room = Room::new(HOSTILE);
     room.write("numbers", "1\n2\nthree\n4\nfive\n");
-    let ended = room.run(&["--case", "letters", "--path", "numbers"]).ok();
+    let ended = room.run(&["--case", "letters", "--path", "numbers"]).incomplete();
     let _ = ended.says(&[
         "2 dead letters of `parse`, the first at line 3 of numbers: `three` is not a number",
         "1 quarantined record of `small`, at line 4 of numbers: 4 is too large",
@@ -368,7 +370,7 @@ fn text_from_records_and_file_names_stays_text() {
     };
     let _ = run(&["--explain"]).ok();
     let _ = run(&["--on-bad-record", "fail"]).refused(&["title", "\n  | forged"]);
-    let ended = run(&["--fresh", "--log", "info"]).ok();
+    let ended = run(&["--fresh", "--log", "info"]).incomplete();
     let ended = ended.says(&["has panicked for the first time", r"\u202e\r\nforged"]);
     assert_eq!(ended.summary("quarantined"), 2);
     let fields = r#""fields":{"text":"\u001b]0;title\u0007\u009b2J\u202e\r\nforged","bytes":25}"#;

@@ -16,7 +16,8 @@ fn a_running_job_warns_at_the_first_record_of_each_cause_and_later_with_the_coun
             .sink("out", testing::output(&numbers));
         Ok(())
     };
-    let mut job = Harness::setup(describe).parallelism(1).start().expect("the job is valid");
+    let mut job =
+        Harness::setup(describe).on_bad_record(gear_node::BadRecord::Keep).start().unwrap();
     let mut warnings = |texts: &[&str], span| {
         let before = job.notices().len();
         texts.iter().for_each(|text| input.push((*text).to_owned(), EventTime::MIN));
@@ -45,7 +46,7 @@ fn failure(lines: &str) -> Option<String> {
         Ok(())
     };
     let cluster = Cluster::new(job).file("in/a", "\"x\"\n\"y\"\n").file("in/b", lines);
-    let cluster = cluster.faults(Faults::none());
+    let cluster = cluster.faults(Faults::none()).allow_bad_records();
     let checked = catch_unwind(AssertUnwindSafe(|| drop(cluster.check(Seeds::first(3)))));
     checked.err().map(|panic| *panic.downcast::<String>().expect("it has a message"))
 }

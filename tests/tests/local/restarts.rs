@@ -190,7 +190,7 @@ fn a_job_that_runs_at_most_once_skips_what_a_killed_process_may_have_read() {
 #[test]
 fn a_job_whose_operators_have_changed_says_what_is_missing() {
     let room = Room::new(HOSTILE);
-    let _ = room.run(&["--case", "bad", "--count", "10"]).ok();
+    let _ = room.run(&["--case", "bad", "--count", "10"]).incomplete();
     room.run(&["--case", "large", "--count", "10"]).refused(&["Large", "Bad"]);
 }
 

@@ -154,10 +154,12 @@ fn a_total_in_a_variable_fails_with_few_records_and_the_printed_calls_repeat_tha
 }
 
 #[test]
-fn times_of_the_source_count_and_unsorted_input_is_noticed_as_in_a_file() {
+fn unsorted_input_is_noticed_as_in_a_file() {
     let job = |app: &mut App| -> Result<()> {
         app.source("lines", files::source(["s3://bucket/in"]).in_time_order())
-            .watermarks(Watermarks::monotonic())
+            .timed("time", Watermarks::monotonic(), |line| {
+                EventTime::from_seconds(line.parse().unwrap())
+            })
             .key_by(|_| 0_u8)
             .window(Tumbling::of(seconds(100)))
             .count("count")
@@ -165,7 +167,8 @@ fn times_of_the_source_count_and_unsorted_input_is_noticed_as_in_a_file() {
             .sink("out", blackhole::sink());
         Ok(())
     };
-    let unsorted = (0..1_000).map(|number| (EventTime::from_seconds(number * 377 % 1_000), ""));
+    let texts: Vec<_> = (0..1_000).map(|number| (number * 377 % 1_000).to_string()).collect();
+    let unsorted = texts.iter().map(|text| (EventTime::MIN, text.as_str()));
     let cluster = Cluster::new(job).input("lines", Recording::timed::<Ref<str>>(unsorted));
     cluster.output("out").expect_lines(["100"; 10]).check(seeds());
 }

@@ -39,7 +39,7 @@ fn parquet_in_folders_that_records_choose_is_read_back() {
 fn bad_records_are_put_aside_with_their_context_and_counted() {
     let room = Room::new(HOSTILE);
     let arguments = ["--case", "bad", "--count", "10000", "--parallelism", "2"];
-    let ended = room.run(&[&arguments[..], &["--quarantine", "aside"]].concat()).ok();
+    let ended = room.run(&[&arguments[..], &["--quarantine", "aside"]].concat()).incomplete();
     assert_eq!(ended.summary("quarantined"), 20);
     // Ten records panic there.
     let place = "a function of the job has panicked for the first time at ";
@@ -76,7 +76,8 @@ fn a_bad_record_ends_the_job_if_that_is_asked_for() {
 #[test]
 fn a_panic_takes_back_what_it_did_to_the_state() {
     let room = Room::new(HOSTILE);
-    let ended = room.run(&["--case", "bad-state", "--count", "2000", "--parallelism", "2"]).ok();
+    let ended =
+        room.run(&["--case", "bad-state", "--count", "2000", "--parallelism", "2"]).incomplete();
     assert_eq!(ended.summary("quarantined"), 20, "{ended:?}");
     let mut expected = std::collections::BTreeMap::new();
     for number in (0..2_000_u64).filter(|number| number % 100 != 13) {
@@ -327,7 +328,7 @@ fn what_was_put_aside_is_listed_once_whatever_was_killed() {
         std::thread::sleep(std::time::Duration::from_millis(40 + dice.below(100)));
         let _ = run.kill();
     }
-    let ended = room.run(&[&arguments[..], &["--quarantine", "aside"]].concat()).ok();
+    let ended = room.run(&[&arguments[..], &["--quarantine", "aside"]].concat()).incomplete();
     // On a fast machine, the last kill may come just after the job has finished.
     if !ended.err.contains("finished before") {
         assert!(ended.summary("quarantined") == 2_000, "{ended:?}");

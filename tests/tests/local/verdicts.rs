@@ -86,25 +86,51 @@ fn tests_pass_with_warnings() {
         letters.map("why", |it| it.reason.to_owned()).sink("dead", files::lines_sink("dead"));
         good
     });
-    let allowed = cluster(letters).output("out").expect_no_bad_records().allow_bad_records();
+    let allowed = cluster(letters).output("out").allow_bad_records();
     assert_eq!(allowed.check(Seeds::first(1)).records, 6);
     // Elsewhere the warnings would be noise.
     if std::env::args().any(|it| it == "--exact") {
         strict(once).run();
         strict(letters).run();
         cluster(letters).output("out").expect_no_bad_records().check(Seeds::first(1));
-        assert!(strict(once).lines("put").is_empty());
-        let prints = |app: &mut App| -> Result<()> {
-            numbers(app).sink("out", stdout::lines());
-            Ok(())
-        };
-        cluster(prints).check(Seeds::first(1));
-        let panics = job!(|numbers| numbers.map("early", refuse_three));
-        let mut early = Harness::setup(panics).pushed_input("in", &pushed(3)).start().unwrap();
-        early.run();
-        assert_eq!(early.quarantined(), [], "no epoch has committed");
         pass_with_a_capture_that_tries_nothing();
     }
+}
+
+#[test]
+fn a_test_fails_that_would_check_nothing() {
+    let same = job!(|numbers| numbers.map("same", |it| it));
+    assert_says(&failure(|| strict(same).lines("put")), "no sink writes to `put`", &["`out`"]);
+    assert_says(&failure(|| strict(same).clock("ni")), "the job has no operator `ni`", &["`in`"]);
+    let message = failure(|| strict(same).metrics().counter("typo"));
+    assert_says(&message, "the job has recorded no metric `typo`", &[".add(0)"]);
+    let prints = |app: &mut App| -> Result<()> {
+        numbers(app).sink("out", stdout::lines());
+        Ok(())
+    };
+    let message = failure(|| cluster(prints).check(Seeds::first(1)));
+    assert_says(&message, "what `out` prints cannot be checked", &[".output(\"out\")"]);
+}
+
+#[test]
+fn a_test_fails_whose_job_refuses_records_unless_it_expects_them() {
+    let parses = job!(|numbers| numbers.parse("parse", |it| u8::try_from(*it + 300)));
+    let first = "`parse` has quarantined a record";
+    let message = failure(|| cluster(parses).output("out").check(Seeds::first(1)));
+    assert_says(&message, first, &[".allow_bad_records()"]);
+    assert_eq!(cluster(parses).output("out").allow_bad_records().check(Seeds::first(1)).records, 0);
+    let setup = || Harness::setup(parses).pushed_input("in", &pushed(3));
+    assert_says(&failure(|| setup().start().unwrap().run()), first, &["BadRecord::Keep"]);
+    let looks_early = || {
+        let mut job = setup().start().unwrap();
+        job.run();
+        assert_eq!(job.quarantined(), [], "no epoch has committed");
+    };
+    assert_says(&failure(looks_early), first, &["after an epoch"]);
+    setup().on_bad_record(BadRecord::Keep).start().unwrap().run();
+    let mut looks = setup().start().unwrap();
+    looks.epoch();
+    assert_eq!(looks.quarantined().len(), 1);
 }
 
 fn pushed(number: u64) -> Input<u64> {
@@ -142,9 +168,6 @@ fn each_of_these_warnings_is_printed() {
     for (text, times) in [
         ("record: 2\n  a second attempt with the same record has worked", 2),
         ("record: 3\n  the record became a dead letter", 2),
-        ("no sink writes to `put`, only to `out`", 1),
-        ("what `out` prints is not checked", 1),
-        ("the job panics in `early`", 1),
         ("`count` has quarantined does not run again, because it is late by now", 2),
         ("no input follows the epoch of the capture", 1),
     ] {
@@ -171,7 +194,7 @@ fn a_version_that_writes_other_records_is_named() {
     let with_unknown = |job: fn(&mut App) -> Result<()>| {
         move |app: &mut App| -> Result<()> {
             let other = app.source("other", generate::from_fn(0, 1, |number| number));
-            other.broadcast().sink("copies", blackhole::sink());
+            other.broadcast().map("copy", |it| it).sink("copies", blackhole::sink());
             job(app)
         }
     };
@@ -189,7 +212,7 @@ fn the_advice_on_an_order_fits_the_job() {
     assert_says(&last, first, &[".in_order("]);
     let sums_of_sums = message(job!(|numbers| {
         let sums = numbers.key_by(|_| ()).fold("sum", 0, |sum, it| *sum += it).updates();
-        sums.key_by(|_| ()).fold("all", 0, |all, (_, sum)| *all += sum)
+        sums.key_by(|_| ()).append_only().fold("all", 0, |all, (_, sum)| *all += sum)
     }));
     assert_says(&sums_of_sums, first, &["`all` takes each as a new record: .total("]);
 }

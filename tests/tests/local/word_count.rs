@@ -25,7 +25,7 @@ fn odd_texts_are_counted_as_a_plain_program_counts_them() {
             room.write(name, content);
         }
         let inputs = ["a", "b*.log", "nul.txt", "--parallelism", parallelism];
-        let ended = room.run(&[&inputs[..], &["--quarantine", "aside"]].concat()).ok();
+        let ended = room.run(&[&inputs[..], &["--quarantine", "aside"]].concat()).incomplete();
         assert_eq!(room.table("out"), expected.words, "parallelism {parallelism}");
         assert_eq!(ended.summary("records"), expected.lines);
         assert_eq!(ended.summary("quarantined"), expected.bad_lines);

@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
 use gear_connectors::stand_ins::{
-    JobPanic, RefusedRecord, RefusedRecords, Replacing, SimulatedClock, StandIns, output_lines,
-    warn_in_test,
+    JobPanic, RefusedRecords, Replacing, SimulatedClock, StandIns, output_lines,
 };
 use gear_core::api::{self, Driver, Owned};
 use gear_core::app::{AppMaster, Outcome, Stage};
@@ -46,8 +45,9 @@ const EXECUTOR: ExecutorId = ExecutorId(0);
 ///
 /// A method that runs the job panics if the job fails, unless its name begins with `try_`.
 ///
-/// If a function of the job has panicked, it prints a warning when it is dropped, unless the test
-/// has chosen the quarantine with [`Setup::on_bad_record`], or got it from [`Self::quarantined`].
+/// If the job has refused a record, the harness panics when it is dropped, unless the test has
+/// chosen `BadRecord::Keep` with [`Setup::on_bad_record`], or got records from
+/// [`Self::quarantined`].
 ///
 /// If a source always has another record at once, such as a `generate::source()` that is unbounded,
 /// `run` panics after 10 million rounds.
@@ -82,14 +82,18 @@ pub struct Harness {
 
 impl Drop for Harness {
     fn drop(&mut self) {
+        let is_told = self.expects_bad_records.get() || std::thread::panicking();
         // A strict job has failed with the record that it would have quarantined.
-        let is_news = |panic: &RefusedRecord| match panic.is_quarantined() {
-            true => !self.is_strict(),
-            false => !self.has_looked.get(),
-        };
-        let panic = self.refused.first_panic().filter(|_| !self.expects_bad_records.get());
-        if let Some(panic) = panic.filter(is_news) {
-            panic.warn(".on_bad_record(BadRecord::Fail)", "`quarantined()` after an epoch");
+        if let Some(refused) = self.refused.worst().filter(|_| !is_told && !self.is_strict()) {
+            panic!(
+                "{refused}\n  if the test expects bad records, look at `quarantined()` after an \
+                 epoch, or add .on_bad_record(BadRecord::Keep)"
+            );
+        }
+        if let Some(panic) =
+            self.refused.first_panic().filter(|_| !is_told && !self.has_looked.get())
+        {
+            panic.warn("`quarantined()` after an epoch");
         }
         self.refused.warn_if_not_repeated();
     }
@@ -118,7 +122,7 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
     #[must_use]
     pub const fn on_bad_record(mut self, policy: BadRecord) -> Self {
         self.options.on_bad_record = policy;
-        self.expects_bad_records = !matches!(policy, BadRecord::Fail);
+        self.expects_bad_records = matches!(policy, BadRecord::Keep);
         self
     }
 
@@ -374,11 +378,12 @@ impl Harness {
     }
 
     /// The event time that all tasks of a processor have reached. A processor has the name of its
-    /// first operator. Another name gives `MIN`, and a warning.
+    /// first operator.
+    ///
+    /// # Panics
+    /// If the job has no processor of this name.
     pub fn clock(&mut self, uid: &str) -> EventTime {
-        let is_known = self.processor(uid).inspect_err(|error| warn_in_test(error)).is_ok();
-        let figures = if is_known { self.figures(uid) } else { Vec::new() };
-        figures.into_iter().map(|figures| figures.clock).min().unwrap_or(EventTime::MIN)
+        self.figures(uid).into_iter().map(|figures| figures.clock).min().unwrap_or(EventTime::MIN)
     }
 
     /// Size of a processor's state, in bytes.
@@ -451,7 +456,9 @@ impl Harness {
     /// order of the files' names. Bytes that are not UTF-8 become U+FFFD.
     ///
     /// If a replaced sink has this name, its committed records come first, as `Debug` shows them.
-    /// A name to which no sink writes gives a warning.
+    ///
+    /// # Panics
+    /// If no sink writes to this name.
     #[must_use]
     pub fn lines(&self, folder: &str) -> Vec<String> {
         let mut lines = output_lines(&self.disk).remove(folder).unwrap_or_default();
@@ -461,12 +468,11 @@ impl Harness {
         };
         let places: Vec<_> = self.job.sinks.iter().map(place).collect();
         let is_near = |it| Path::new(folder).starts_with(it) || Path::new(it).starts_with(folder);
-        if lines.is_empty() && !places.iter().any(is_near) {
-            warn_in_test(&format!(
-                "no sink writes to `{folder}`, only to `{}`",
-                places.join("`, `")
-            ));
-        }
+        assert!(
+            !lines.is_empty() || places.iter().any(is_near),
+            "no sink writes to `{folder}`, only to `{}`",
+            places.join("`, `")
+        );
         lines
     }
 

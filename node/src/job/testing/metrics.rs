@@ -1,5 +1,7 @@
 //! Gives a test access to the metrics that the functions of its job record.
 
+use std::collections::BTreeSet;
+
 use gear_core::metrics::own::{Buckets, Series, SeriesValue, own_series};
 
 use super::Harness;
@@ -7,14 +9,19 @@ use super::Harness;
 /// The counters, gauges and histograms of a job, added up over its tasks; made by
 /// [`Harness::metrics`].
 #[derive(Clone, Debug, PartialEq)]
-pub struct Metrics(Vec<Series>);
+pub struct Metrics {
+    series: Vec<Series>,
+    /// The names of all metrics, also of those whose series a label has left out.
+    names: BTreeSet<String>,
+}
 
 impl Harness {
     /// What the functions of the job have recorded since its last start:
     /// `job.metrics().counter("bad_lines")`.
     pub fn metrics(&mut self) -> Metrics {
         let tasks = self.executor.task_figures();
-        Metrics(own_series(tasks.values().flat_map(|task| &task.connector)))
+        let series = own_series(tasks.values().flat_map(|task| &task.connector));
+        Metrics { names: series.iter().map(|it| it.name.clone()).collect(), series }
     }
 }
 
@@ -24,12 +31,25 @@ impl Metrics {
     pub fn label(&self, name: &str, value: impl ToString) -> Self {
         let value = value.to_string();
         let has_it = |series: &&Series| series.labels.get(name) == Some(&value);
-        Self(self.0.iter().filter(has_it).cloned().collect())
+        Self {
+            series: self.series.iter().filter(has_it).cloned().collect(),
+            names: self.names.clone(),
+        }
     }
 
-    /// The sum of all series of a counter; 0 if nothing was counted.
+    /// The sum of all series of a counter; 0 if none has the labels.
+    ///
+    /// # Panics
+    /// If the job has not recorded this name, which may be misspelt. To test that a counter stays
+    /// at 0, let the job call `.add(0)`.
     #[must_use]
     pub fn counter(&self, name: &str) -> u64 {
+        assert!(
+            self.names.contains(name),
+            "the job has recorded no metric `{name}`, only {:?}; to test that a counter stays at \
+             0, let the job call .add(0)",
+            self.names
+        );
         match self.sum(name) {
             Some(SeriesValue::Counter(count)) => count,
             _ => 0,
@@ -57,11 +77,11 @@ impl Metrics {
     /// Every series, in the order of names and labels.
     #[must_use]
     pub fn all(&self) -> &[Series] {
-        &self.0
+        &self.series
     }
 
     fn sum(&self, name: &str) -> Option<SeriesValue> {
-        let mut series = self.0.iter().filter(|series| series.name == name);
+        let mut series = self.series.iter().filter(|series| series.name == name);
         let mut sum = series.next()?.value.clone();
         series.for_each(|more| sum.add(&more.value));
         Some(sum)

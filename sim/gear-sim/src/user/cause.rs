@@ -229,6 +229,9 @@ impl<O: Clone + Sync> Cluster<'_, O> {
                 None => "another run of the same input passes".to_owned(),
             });
         }
+        if bad.place.is_none() {
+            lines.push("if the test expects bad records, add .allow_bad_records()".to_owned());
+        }
         if bad.place.is_some() && run.report.rare.contains_key(ASKED) {
             let hint = "if it calls a service: the simulator has no runtime of tokio, so a mock \
                         has to respond at once, without a network or a timer";

@@ -30,13 +30,13 @@ struct Sweep {
 }
 
 impl<O: Clone + Sync> Cluster<'_, O> {
-    /// Runs the seeds and returns a summary. If the job has panicked, and the test has said nothing
-    /// about [bad records](Self::expect_no_bad_records), it prints a warning.
+    /// Runs the seeds and returns a summary.
     ///
     /// # Panics
-    /// If the output of a seed is wrong, or if no fault or no change of the job happened. The first
-    /// line of the message names the kind of fault, which further runs have found out. The rest has
-    /// the calls that repeat the failure with few records, and a timeline.
+    /// If the output of a seed is wrong or cannot be checked, if the job has quarantined a record
+    /// that the test does not [allow](Self::allow_bad_records), or if no fault or no change of the
+    /// job happened. The first line of the message names the kind of fault, which further runs have
+    /// found out. The rest has the calls that repeat the failure with few records, and a timeline.
     ///
     /// The input is not shrunk with [`Seeds::replay`] or [`Self::turmoil`], nor if the job fails.
     /// With [`Self::expect_lines`], the right output of fewer lines is that of a run without
@@ -47,6 +47,10 @@ impl<O: Clone + Sync> Cluster<'_, O> {
             Ok(work) => work,
             Err(error) => panic!("the job cannot be simulated: {error}"),
         };
+        let mut sinks = work.first_version().into_iter().flat_map(|job| job.sinks);
+        if let Some(SinkInfo { name, .. }) = sinks.find(|it| it.connector.writes_stdout()) {
+            panic!("what `{name}` prints cannot be checked: add .output(\"{name}\")");
+        }
         let is_replay = matches!(seeds, Seeds::Replay(_));
         let (range, wanted) = match seeds {
             Seeds::Range(range) => (range, Wanted::default()),
@@ -77,8 +81,8 @@ impl<O: Clone + Sync> Cluster<'_, O> {
             panic!("{}", self.explain(&work, failed, is_replay));
         }
         self.assert_faults(&all);
-        if let Some(panic) = panic.filter(|_| !self.bad_records.are_allowed) {
-            panic.warn(".expect_no_bad_records()", ".allow_bad_records()");
+        if let Some(panic) = panic.filter(|_| !self.allows_bad_records) {
+            panic.warn(".allow_bad_records()");
         }
         if self.stand_ins.capture().is_some() {
             self.run_once(&work, without_faults()).journal.refused.warn_if_not_repeated();
@@ -88,10 +92,6 @@ impl<O: Clone + Sync> Cluster<'_, O> {
                      quarantined records were tried: capture from an earlier savepoint",
                 );
             }
-        }
-        let sinks = work.first_version().into_iter().flat_map(|job| job.sinks);
-        for SinkInfo { name, .. } in sinks.filter(|it| it.connector.writes_stdout()) {
-            warn_in_test(&format!("what `{name}` prints is not checked: add .output(\"{name}\")"));
         }
         all
     }

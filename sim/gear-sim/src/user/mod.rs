@@ -5,7 +5,6 @@
 //! fn survives_anything() {
 //!     gear_sim::Cluster::new(my_job)
 //!         .file("in/words.txt", "to be or not to be")
-//!         .expect_no_bad_records()
 //!         .check(gear_sim::Seeds::first(1_000));
 //! }
 //! ```
@@ -54,7 +53,7 @@ use expect::Expect;
 pub(crate) use expect::lines;
 pub use expect::{Difference, Lines, compare, modelled};
 pub use seeds::{Replay, Seeds};
-use stand_ins::{BadRecords, OutputJudge, UpsertOutput};
+use stand_ins::{OutputJudge, UpsertOutput};
 
 /// The name of a user's job in the simulator.
 const NAME: &str = "job";
@@ -89,7 +88,7 @@ pub struct Cluster<'a, O = ()> {
     judges: Vec<OutputJudge<'a>>,
     upserts: Vec<UpsertOutput<'a>>,
     float_tolerance: Option<f64>,
-    bad_records: BadRecords,
+    allows_bad_records: bool,
     /// The processes that must have no state at the end.
     without_state_left: BTreeSet<String>,
     before_each_run: Option<Box<dyn Fn() + Sync + 'a>>,
@@ -132,7 +131,7 @@ impl<'a, O: Clone + Sync> Cluster<'a, O> {
             judges: Vec::new(),
             upserts: Vec::new(),
             float_tolerance: None,
-            bad_records: BadRecords::default(),
+            allows_bad_records: false,
             without_state_left: BTreeSet::new(),
             before_each_run: None,
             trace: None,

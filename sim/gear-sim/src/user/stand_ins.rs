@@ -31,15 +31,6 @@ pub(super) struct UpsertOutput<'a> {
     pub(super) rows: Box<Rows<'a>>,
 }
 
-/// What a test thinks of records that its job quarantines.
-#[derive(Clone, Copy, Default)]
-pub(super) struct BadRecords {
-    /// A record in the quarantine fails the check.
-    pub(super) fail: bool,
-    /// Panics give no warning.
-    pub(super) are_allowed: bool,
-}
-
 impl<'a, O> Cluster<'a, O> {
     /// Replaces the source of this name by one that reads these records, and then ends. They have
     /// the type that the source yields, so its decoder does not run. A [`Recording`] can also have
@@ -115,18 +106,18 @@ impl<'a, O> Cluster<'a, O> {
     }
 
     /// Fails a run in which the job quarantines a record, as it does when one of its functions
-    /// panics. A panic only gives a warning if the job reads its record as a dead letter, or if the
-    /// second attempt works.
+    /// panics. That is the default. A panic only gives a warning if the job reads its record as a
+    /// dead letter, or if the second attempt works.
     #[must_use]
     pub const fn expect_no_bad_records(mut self) -> Self {
-        self.bad_records.fail = true;
+        self.allows_bad_records = false;
         self
     }
 
-    /// Says that the job is meant to panic on some records, so that the check does not warn of it.
+    /// Says that the job is meant to refuse some records, so that the check passes with them.
     #[must_use]
     pub const fn allow_bad_records(mut self) -> Self {
-        self.bad_records.are_allowed = true;
+        self.allows_bad_records = true;
         self
     }
 

@@ -302,9 +302,9 @@ impl<'a, O: Clone + Sync> UserWork<'a, O> {
         output: &Output<'_>,
         journal: &Journal,
     ) -> Option<(Flaw, Vec<String>)> {
-        let Cluster { bad_records, judges, expect, .. } = self.cluster;
+        let Cluster { allows_bad_records, judges, expect, .. } = self.cluster;
         let such = |flaw, wrong: Vec<String>| (!wrong.is_empty()).then_some((flaw, wrong));
-        let bad = bad_records.fail.then(|| bad_record(output.store));
+        let bad = (!allows_bad_records).then(|| bad_record(output.store));
         let compared = such(Flaw::BadRecord, Vec::from_iter(bad.flatten()))
             .or_else(|| such(Flaw::StateLeft, self.state_left(journal)))
             .or_else(|| such(Flaw::Differs, self.differences(found)));
