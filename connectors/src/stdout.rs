@@ -45,7 +45,7 @@ pub fn sink<T: Record>(
 
 /// Prints each record as a line, formatted by `Display`. See [`sink`].
 ///
-/// A record with a line break is printed with a warning: see [`Stdout::strict_lines`].
+/// A record with a line break is quarantined.
 #[must_use]
 pub fn lines<T: Record>() -> Stdout<T>
 where
@@ -63,7 +63,7 @@ pub struct Stdout<T: Record> {
 
 impl<T: Record> Stdout<T> {
     /// Quarantines a record that would not be read back as one line, above all a text with a line
-    /// break. Otherwise it is written as it is.
+    /// break. That is the default, except for a sink with a function of your own.
     #[must_use]
     pub fn strict_lines(mut self) -> Self {
         self.format = self.format.with_strict_lines();

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 
 use gear_connectors::files::MALFORMED_BYTES_KEPT;
 use gear_connectors::formats::Decodable;
-use gear_connectors::internal::{Arena, Arrivals, Doubts, versioned};
+use gear_connectors::internal::{Arena, Arrivals, Doubts, begin_record, check_times, versioned};
 use gear_core::api::record::Meta;
 use gear_core::api::source::{
     ARRIVALS, Advance, ConnectorFigure, Partition, Probed, ReadOrder, Samples, Source,
@@ -355,11 +355,11 @@ impl<T: Decodable> Source for ParquetReader<T> {
             return self.without_row(pause, cx);
         }
         self.arena.clear();
-        self.doubts.begin();
-        let reason = match range.record(self.arena.lender()) {
+        begin_record();
+        let decoded = range.record(self.arena.lender());
+        let reason = match decoded.and_then(|record| check_times().map(|()| record)) {
             Ok(record) => {
                 let input = || format!("`{}`", range.path.escape_debug());
-                self.doubts.end(input);
                 if std::mem::take(&mut self.is_first) {
                     self.doubts.lacks(&range.assembly().plan.lacking::<T::View<'_>>(), input());
                     warn_of_null_as_text(range, &mut self.doubts);

@@ -195,7 +195,6 @@ impl Schemas {
     pub(crate) fn doubt<T: DeserializeOwned>(&mut self, doubts: &mut Doubts) {
         let Some((key @ (topic, id), Ok(schema), _)) = &self.present else { return };
         let input = || format!("schema {id} of `{}`", self.topics[*topic]);
-        doubts.end(input);
         if self.unused.contains(key) {
             self.unused.retain(|it| it != key);
             doubts.lacks(&schema.plan().lacking::<T>(), input());

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use gear_connectors::faults::{Faults, NoFaults};
 use gear_connectors::files::MALFORMED_BYTES_KEPT;
 use gear_connectors::formats::Error;
-use gear_connectors::internal::{Arena, Doubts, SKIPPED_PER_TURN, guarded, tombstone};
+use gear_connectors::internal::{
+    Arena, Doubts, SKIPPED_PER_TURN, begin_record, check_times, guarded, tombstone,
+};
 use gear_connectors::kafka::{self, Headers, KafkaReader, KafkaSource, Parts, Whole};
 use gear_core::api::record::Meta;
 use gear_core::api::source::{
@@ -202,6 +204,7 @@ impl<T, F: Faults, R: Reads<T>> AvroReader<T, F, R> {
         is_kept: bool,
         message: impl FnOnce() -> kafka::Message<'a>,
     ) -> Result<T, String> {
+        begin_record();
         guarded(|| {
             let value = match (parts.value, framed(Side::Value, parts)) {
                 (None, _) => tombstone::decode()?,
@@ -219,7 +222,8 @@ impl<T, F: Faults, R: Reads<T>> AvroReader<T, F, R> {
                     (Some(keys), Some(key)) => keys.decode(key),
                 }
             });
-            Ok(R::record(key.transpose().map_err(|it| format!("its key: {it}"))?, value, message))
+            let key = key.transpose().map_err(|it| format!("its key: {it}"))?;
+            check_times().map(|()| R::record(key, value, message))
         })?
     }
 
@@ -276,7 +280,6 @@ impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
                 }
             }
             let (meta, parts) = self.messages.current_parts();
-            self.doubts.begin();
             return Ok(match self.decode(&parts, false, || self.messages.current().1) {
                 Ok(record) => {
                     if parts.value.is_some() {
@@ -288,8 +291,11 @@ impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
                     take(meta, record);
                     Advance::Record
                 }
-                Err(_) if parts.value.is_none() && !R::IS_WHOLE => {
-                    tombstone::leave_out::<R::Value>("avro", &mut self.doubts);
+                Err(_)
+                    if parts.value.is_none()
+                        && tombstone::repeats_delete::<R::Value>()
+                        && !R::IS_WHOLE =>
+                {
                     continue;
                 }
                 Err(reason) => self.messages.malformed(self.kept(&parts), reason),

@@ -1,4 +1,4 @@
-//! What a typed source tells about records that decode, but probably not as the job means them.
+//! Finds records that decode, but probably not as the job means them.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -36,42 +36,39 @@ pub fn note_bare_time(number: i64) {
     }
 }
 
+/// Call it before a record is decoded, because other values on the same thread have times too.
+#[inline]
+pub fn begin_record() {
+    // `set` would be a call.
+    BARE.replace(0);
+}
+
+/// Call it when a record has been decoded.
+///
+/// # Errors
+/// If one of its times more likely has another unit.
+#[inline]
+pub fn check_times() -> Result<(), String> {
+    if BARE.get() == 0 { Ok(()) } else { Err(wrong_unit(BARE.get())) }
+}
+
+#[cold]
+fn wrong_unit(number: i64) -> String {
+    format!(
+        "the time {number} has no unit, and as microseconds it would be {}; make the field an \
+         integer, and call `EventTime::from_seconds`, `from_millis` or `from_nanos`",
+        EventTime(number)
+    )
+}
+
 /// The warnings of one task. Each cause is told once.
 #[derive(Debug, Default)]
 pub struct Doubts {
     causes: Vec<String>,
-    has_told_unit: bool,
     untold: Vec<String>,
 }
 
 impl Doubts {
-    /// Call it before a record is decoded. Operators on the same thread decode values too.
-    #[inline]
-    pub fn begin(&self) {
-        // `set` would be a call.
-        BARE.replace(0);
-    }
-
-    /// Call it when a record of `input` has been decoded.
-    #[inline]
-    pub fn end(&mut self, input: impl FnOnce() -> String) {
-        if BARE.get() != 0 && !self.has_told_unit {
-            self.tell_unit(&input());
-        }
-    }
-
-    #[cold]
-    fn tell_unit(&mut self, input: &str) {
-        let number = BARE.get();
-        self.has_told_unit = true;
-        self.untold.push(format!(
-            "{input} has the number {number} without a unit, and an `EventTime` takes that for \
-             microseconds: {}. For another unit, make the field an integer, and call \
-             `EventTime::from_seconds`, `from_millis` or `from_nanos`",
-            EventTime(number)
-        ));
-    }
-
     /// Tells of optional fields for which `input` has no column.
     pub fn lacks(&mut self, fields: &[String], input: impl Display) {
         let fields: Vec<_> = fields.iter().map(String::as_str).collect();

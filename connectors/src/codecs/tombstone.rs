@@ -4,25 +4,22 @@ use serde::Deserialize;
 use serde::de::value::{self, UnitDeserializer};
 
 use crate::codecs::debezium;
-use crate::codecs::doubts::Doubts;
 
 /// The record for a tombstone, such as `None`.
 ///
 /// # Errors
-/// If the type has no such value. The source then calls [`leave_out`].
+/// If the type has no such value. The source then quarantines it, unless it [`repeats_delete`].
 pub fn decode<'de, T: Deserialize<'de>>() -> Result<T, String> {
-    T::deserialize(UnitDeserializer::<value::Error>::new()).map_err(|error| error.to_string())
+    T::deserialize(UnitDeserializer::<value::Error>::new()).map_err(|_| {
+        "the message has no value, so it deletes its key; to get such messages as `None`, read the \
+         topic as an `Option`"
+            .to_owned()
+    })
 }
 
-/// Warns once, and names the source's `method`. Debezium's tombstones only repeat a delete.
+/// True if the tombstones of a topic with this type only repeat a delete, as Debezium's do.
 #[cold]
-pub fn leave_out<'de, T: Deserialize<'de>>(method: &str, doubts: &mut Doubts) {
-    doubts.once("deletion", || {
-        (!debezium::is_change::<T>()).then(|| {
-            format!(
-                "a message without a value deletes its key, and such messages are left out; to get \
-                 them as `None`, read the topic with `.{method}::<Option<..>>`"
-            )
-        })
-    });
+#[must_use]
+pub fn repeats_delete<'de, T: Deserialize<'de>>() -> bool {
+    debezium::is_change::<T>()
 }

@@ -2,7 +2,6 @@
 
 use std::fmt::{self, Display};
 use std::io::Write as _;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use gear_core::api::Record;
@@ -27,23 +26,14 @@ pub struct Format<T: Record> {
     call: Arc<Call<T>>,
     /// What begins each file. A format may learn it from its first record.
     header: Option<Arc<OnceLock<Vec<u8>>>>,
-    check: Check,
-}
-
-/// What happens to a record that a reader of lines would get as another text, or as several.
-#[derive(Clone)]
-enum Check {
-    /// The format is not one of lines, or it looks after them itself.
-    Nothing,
-    /// It is written, because a job may want several lines. True once the user was told.
-    Warn(Arc<AtomicBool>),
-    Refuse,
+    /// It refuses a record that a reader of lines would get as another text, or as several.
+    checks_lines: bool,
 }
 
 impl<T: Record> Format<T> {
     /// A format defined by a closure.
     pub fn new(call: impl for<'a> Fn(T::View<'a>, &mut Vec<u8>) + Send + Sync + 'static) -> Self {
-        Self { call: Arc::new(Call::ByValue(Box::new(call))), header: None, check: Check::Nothing }
+        Self { call: Arc::new(Call::ByValue(Box::new(call))), header: None, checks_lines: false }
     }
 
     /// The same for a closure that leaves the record to the engine, which reuses its allocations.
@@ -51,13 +41,13 @@ impl<T: Record> Format<T> {
     pub fn by_ref(
         call: impl for<'a> Fn(&T::View<'a>, &mut Vec<u8>) + Send + Sync + 'static,
     ) -> Self {
-        Self { call: Arc::new(Call::ByRef(Box::new(call))), header: None, check: Check::Nothing }
+        Self { call: Arc::new(Call::ByRef(Box::new(call))), header: None, checks_lines: false }
     }
 
     /// One line per record, formatted by `Display`.
     ///
-    /// A sink warns once if a reader of lines would get another text than the record's, above all
-    /// if that has a line break.
+    /// A sink quarantines a record if a reader of lines would get another text, above all if that
+    /// has a line break.
     #[must_use]
     pub fn display() -> Self
     where
@@ -68,12 +58,12 @@ impl<T: Record> Format<T> {
             // error.
             let _ = writeln!(out, "{view}");
         });
-        Self { check: Check::Warn(Arc::default()), ..format }
+        format.with_strict_lines()
     }
 
     /// The same format, which refuses a record that would not be read back as one line.
     pub(crate) fn with_strict_lines(self) -> Self {
-        Self { check: Check::Refuse, ..self }
+        Self { checks_lines: true, ..self }
     }
 
     /// The same format for files that begin with these bytes.
@@ -128,23 +118,14 @@ impl<T: Record> Format<T> {
 
     #[inline]
     fn check_line(&self, begin: usize, out: &mut Vec<u8>, io: &mut IoQueue) {
-        if matches!(self.check, Check::Nothing) {
-            return;
-        }
-        let Some(why) = not_a_line(&out[begin..]) else { return };
-        match &self.check {
-            Check::Warn(is_told) if !is_told.swap(true, Ordering::Relaxed) => io.warn(format!(
-                "a record would not be read back as one line: {why}; such records are written as \
-                 they are; to quarantine them, call `.strict_lines()` of the sink; if they are \
-                 meant so, give `sink(..)` a function that appends them"
-            )),
-            Check::Refuse => {
-                out.truncate(begin);
-                io.refuse(format!(
-                    "the record cannot be written as a line: {why}; change the text, or write JSON"
-                ));
-            }
-            Check::Warn(_) | Check::Nothing => {}
+        if self.checks_lines
+            && let Some(why) = not_a_line(&out[begin..])
+        {
+            out.truncate(begin);
+            io.refuse(format!(
+                "the record cannot be written as a line: {why}; change the text, or write JSON; to \
+                 write it as it is, give `sink(..)` a function that appends it"
+            ));
         }
     }
 }
@@ -168,7 +149,7 @@ impl<T: Record> Clone for Format<T> {
         Self {
             call: Arc::clone(&self.call),
             header: self.header.clone(),
-            check: self.check.clone(),
+            checks_lines: self.checks_lines,
         }
     }
 }

@@ -9,7 +9,7 @@ pub mod mirror;
 #[cfg(any(feature = "avro", feature = "csv", feature = "json", feature = "protobuf"))]
 pub use crate::codecs::bounds::reason;
 pub use crate::codecs::cells::{Cell, Selection, Unusual, Value};
-pub use crate::codecs::doubts::{Doubts, note_bare_time};
+pub use crate::codecs::doubts::{Doubts, begin_record, check_times, note_bare_time};
 pub use crate::codecs::guard::{SKIPPED_PER_TURN, guarded};
 pub use crate::codecs::lending::{Arena, Lender};
 pub use crate::codecs::logical::{Time, Unit, whole};

@@ -72,6 +72,11 @@ impl WrongUnit {
         self.partition
     }
 
+    /// False for a whole second in January 1970, at which made-up input may begin.
+    pub(crate) const fn is_certain(&self) -> bool {
+        !matches!(self.mistake, UnitMistake::ThousandTimesSmaller) || self.at.0 % 1_000_000 != 0
+    }
+
     /// Tells the user about it. `partition` is the name of its partition.
     pub(crate) fn describe(&self, partition: &str) -> String {
         format!(
@@ -108,6 +113,12 @@ impl TimeUnitCheck {
         {
             *self = Self::Wrong(WrongUnit { partition, at, mistake });
         }
+    }
+
+    /// The record for which the job has to stop.
+    pub(super) fn certain(&self) -> Option<WrongUnit> {
+        let Self::Wrong(wrong) = *self else { return None };
+        Some(wrong).filter(WrongUnit::is_certain)
     }
 
     /// The record of which the user should know, once.

@@ -164,6 +164,16 @@ fn a_wrong_record_is_named_and_moves_nothing() {
 }
 
 #[test]
+fn milliseconds_that_are_taken_for_microseconds_fail_the_task() {
+    let mut app = App::new("plane", (), Settings::default());
+    app.source("source", Times(vec![BEGIN + 7]))
+        .timed("time", Watermarks::monotonic(), |_| EventTime((BEGIN + 7) * 1_000))
+        .sink("out", drain());
+    let error = start(app, None).failed.expect("it has failed");
+    assert!(error.contains("probably 2023-11-14T22:13:27Z in another unit"), "{error}");
+}
+
+#[test]
 fn times_of_another_unit_are_told_once() {
     // These are the times of seconds that were taken for milliseconds.
     let times: Vec<i64> = (0..500).map(|number| (BEGIN + number) / 1_000).collect();

@@ -166,7 +166,7 @@ fn each_of_these_warnings_is_printed() {
     let said = String::from_utf8_lossy(&ran.stderr);
     assert!(ran.status.success(), "{said}");
     for (text, times) in [
-        ("record: 2\n  a second attempt with the same record has worked", 2),
+        ("record: 2\n  a second attempt with the same record has worked", 1),
         ("record: 3\n  the record became a dead letter", 2),
         ("`count` has quarantined does not run again, because it is late by now", 2),
         ("no input follows the epoch of the capture", 1),

@@ -46,9 +46,9 @@ fn outcomes<R: Serialize + DeserializeOwned>(row: R) -> [(&'static str, Outcome)
     let schema = avro::Schema::parse(&typed.json(&mut BTreeMap::new()).to_string()).unwrap();
     let (mut value, mut doubts) = (Vec::new(), Doubts::default());
     encode(schema.plan(), &row, &mut value);
-    doubts.begin();
+    gear_connectors::internal::begin_record();
     let of_avro = schema.decode(&value).map_err(|it| it.to_string());
-    doubts.end(String::new);
+    let of_avro = gear_connectors::internal::check_times().and(of_avro);
     doubts.lacks(&schema.plan().lacking::<Visit>(), "");
     let envelope = Value::from_iter([("op", "c".into()), ("after", object.clone())]).to_string();
     let change = debezium::decode::<Visit>(Some(envelope.as_bytes())).map_err(|it| it.to_string());
@@ -101,10 +101,10 @@ fn a_float_that_is_not_certain_to_be_an_integer_is_refused() {
 }
 
 #[test]
-fn a_time_in_another_unit_is_told() {
+fn a_time_in_another_unit_is_refused() {
     for number in [20_777, MICROS / 1_000_000, MICROS / 1_000, -400_000_000_000, MICROS * 1_000] {
-        for (format, (found, said)) in row!(id: i64 = 1, user_id: i64 = 7, at: i64 = number) {
-            let said = found.err().unwrap_or(said);
+        for (format, (found, _)) in row!(id: i64 = 1, user_id: i64 = 7, at: i64 = number) {
+            let said = found.expect_err(format);
             assert!(
                 said.contains(&number.to_string()) && said.contains("unit"),
                 "{format}: {said}"

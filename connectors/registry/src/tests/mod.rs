@@ -167,7 +167,7 @@ fn each_record_is_read_with_its_own_schema_and_only_bad_ones_are_put_aside() {
     let bad = [&b"\0\0\0\0\x09\x02"[..], b"\0\0\0\0\x03\0", b"{}", b"\0\0\0\0\x01\x01"].map(value);
     let mut task = Task::<Order>::new(&serve(&answers), good.into_iter().chain(bad));
     let mut found = task.read();
-    assert!(found.pop().is_some_and(|it| it.contains("`.avro::<Option<..>>`")));
+    assert!(found.remove(2).contains("read the topic as an `Option`"), "{found:?}");
     found.extend(task.read());
     assert_eq!(found[..3], ["1", "2", "3"]);
     let reasons = ["schema 9, but", "PROTOBUF", "Confluent's header", "(id)"];

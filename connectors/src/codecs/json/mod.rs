@@ -4,6 +4,7 @@ use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
 
 use super::{Error, OTHER_ENCODING, bounded, confluent, reason};
+use crate::codecs::doubts::{begin_record, check_times};
 use crate::codecs::refusal::refuse;
 use parser::Parser;
 use writer::Writer;
@@ -52,7 +53,11 @@ const PRIVATE: &str = "$serde_json";
 pub fn decode<'r, V: Deserialize<'r>>(bytes: &'r (impl AsRef<[u8]> + ?Sized)) -> Result<V, Error> {
     let bytes = bounded(bytes.as_ref())?;
     let text = simdutf8::basic::from_utf8(bytes).ok();
-    text.and_then(|text| Parser::new(text).value().ok()).map_or_else(|| by_serde_json(bytes), Ok)
+    begin_record();
+    let Some(value) = text.and_then(|text| Parser::new(text).value().ok()) else {
+        return by_serde_json(bytes);
+    };
+    check_times().map(|()| value).map_err(Error::Whole)
 }
 
 /// Decodes a value that the parser has given up on, also behind a byte-order mark, which `cat`

@@ -176,7 +176,7 @@ impl<T: Record, F: Faults> FilesSink<T, F> {
     }
 
     /// Quarantines a record that would not be read back as one line, above all a text with a line
-    /// break. Otherwise it is written as it is.
+    /// break. That is the default, except for a sink with a function of your own.
     #[must_use]
     pub fn strict_lines(mut self) -> Self {
         self.format = self.format.with_strict_lines();

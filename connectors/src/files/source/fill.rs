@@ -180,7 +180,11 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
                     split.check_readable(read)?;
                 }
                 if is_in_list {
-                    self.warnings.open_list(part.cursor());
+                    return Err(ReadError::Failed(format!(
+                        "{} has a list of JSON values without its end `]`, so its last values may \
+                         be missing: complete the file, and start over with --fresh",
+                        part.cursor().path
+                    )));
                 }
                 Ok(Fill::Nothing)
             }
@@ -280,7 +284,7 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
             }
             _ => false,
         };
-        self.check_first_bytes(&head, cx.files);
+        self.check_first_bytes(&head, cx.files)?;
         let part = self.parts.current_mut();
         match part.cursor().form {
             Some(Form::Coded { compression: Some(compression) })
@@ -408,11 +412,12 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
         Ok(self.too_long(start, kept))
     }
 
-    /// Warns of a file that is most likely not what the source takes it for.
-    fn check_first_bytes(&mut self, head: &[u8], files: &mut dyn Files) {
+    /// Warns of a file that is most likely not what the source takes it for. Refuses one that is
+    /// read beside the file from which a compressor or an editor has made it.
+    fn check_first_bytes(&mut self, head: &[u8], files: &mut dyn Files) -> Result<(), ReadError> {
         let part = self.parts.current();
         if part.start() > 0 {
-            return;
+            return Ok(());
         }
         if self.framing() == Framing::Lines {
             self.warnings.check_json(part.cursor(), head);
@@ -420,8 +425,13 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
         let path = &part.cursor().path;
         let original = uncompressed(path).or_else(|| path.strip_suffix('~'));
         let is_input = |original: &&str| self.parts.patterns().stand_for(original);
-        if let Some(original) = original.filter(|_| part.split().is_some()).filter(is_input) {
-            self.warnings.check_copy(path, original, files);
+        match original.filter(|_| part.split().is_some()).filter(is_input) {
+            Some(original) if files.stat(original).is_ok() => Err(ReadError::Final(format!(
+                "the source reads both {original} and {path}; if one is a copy of the other, each \
+                 line would count twice: remove the copy, or choose patterns that leave it out, \
+                 or else rename one of them, and start over with --fresh"
+            ))),
+            _ => Ok(()),
         }
     }
 

@@ -19,7 +19,7 @@ use serde::Deserialize;
 
 use super::connector::FilesSource;
 use super::reader::FilesReader;
-use crate::codecs::doubts::Doubts;
+use crate::codecs::doubts::{begin_record, check_times};
 use crate::codecs::guard::{SKIPPED_PER_TURN, guarded, panic_reason};
 use crate::codecs::lending::{Arena, Decodable, Lender};
 use crate::files::MALFORMED_BYTES_KEPT;
@@ -168,7 +168,6 @@ impl<T: Decodable, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
             lines,
             kept_max,
             format: self.format.clone(),
-            doubts: Doubts::default(),
             arena: Arena::default(),
             records: PhantomData,
         }
@@ -185,7 +184,6 @@ pub struct RecordsReader<T, F> {
     /// The quarantine has the whole line if it is shorter than this.
     kept_max: usize,
     format: F,
-    doubts: Doubts,
     arena: Arena,
     records: PhantomData<fn() -> T>,
 }
@@ -207,7 +205,8 @@ fn decode_with<'de, V: Deserialize<'de>>(
 ) -> Result<(), NoRecord> {
     let layout =
         lines.cursor().layout.as_deref().expect("a file has its layout before it has a line");
-    let mut is_decoded = false;
+    let (mut is_decoded, mut times) = (false, Ok(()));
+    begin_record();
     let outcome = catch_unwind(AssertUnwindSafe(
         #[inline(always)]
         || {
@@ -217,14 +216,16 @@ fn decode_with<'de, V: Deserialize<'de>>(
                 arena.lender(),
                 #[inline(always)]
                 |record| {
-                    is_decoded = true;
-                    take(record);
+                    (is_decoded, times) = (true, check_times());
+                    if times.is_ok() {
+                        take(record);
+                    }
                 },
             )
         },
     ));
     match outcome {
-        Ok(outcome) => outcome,
+        Ok(outcome) => outcome.and(times.map_err(NoRecord::Malformed)),
         Err(panic) if is_decoded => resume_unwind(panic),
         Err(panic) => Err(NoRecord::Malformed(panic_reason(&*panic))),
     }
@@ -296,7 +297,9 @@ impl<T, F> RecordsReader<T, F> {
     {
         // The beginning of a long line could be taken for a whole row.
         let text = str::from_utf8(bytes).ok().filter(|_| bytes.len() < self.kept_max)?;
-        Some(guarded(|| self.format.decode_kept::<T>(text, lender)).flatten())
+        begin_record();
+        let decoded = guarded(|| self.format.decode_kept::<T>(text, lender)).flatten();
+        Some(decoded.and_then(|record| check_times().map(|()| record)))
     }
 }
 
@@ -323,16 +326,12 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
                 other => return Ok(other),
             }
             self.arena.clear();
-            self.doubts.begin();
             let decoded = decode_with(
                 &self.lines,
                 &mut self.format,
                 &self.arena,
                 #[inline(always)]
-                |record| {
-                    self.doubts.end(|| format!("`{}`", self.lines.cursor().path));
-                    take(self.lines.meta(), record);
-                },
+                |record| take(self.lines.meta(), record),
             );
             let Err(why) = decoded else { return Ok(Advance::Record) };
             if let Some(advance) = self.refuse(why, cx)? {
@@ -405,6 +404,6 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
     }
 
     fn notice(&mut self) -> Option<String> {
-        self.lines.notice().or_else(|| self.doubts.take())
+        self.lines.notice()
     }
 }

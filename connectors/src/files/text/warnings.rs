@@ -1,7 +1,5 @@
 //! Tells the user of files that are most likely not the lines for which the source takes them.
 
-use gear_core::api::Files;
-
 use super::cursor::Cursor;
 use super::lines::Line;
 use super::records::{Framing, is_json_on_lines};
@@ -42,14 +40,12 @@ fn has_zeros_inside(lines: &[u8]) -> bool {
 #[derive(Clone, Copy, Debug, Default)]
 struct WarningsGiven {
     json: bool,
-    copy: bool,
     fields: bool,
     returns: bool,
     zeros: bool,
     numbers: bool,
     /// How many files were named whose last line has no end.
     unfinished: usize,
-    list: bool,
 }
 
 /// What the user has to know of the files of one reader.
@@ -91,30 +87,6 @@ impl Warnings {
                  a text needs quotes if it has a separator in it, or else the fields behind it \
                  get wrong values",
                 row.line, cursor.path, row.fields, row.columns
-            ));
-        }
-    }
-
-    /// Names the current file if it is read beside the one from which a compressor or an editor has
-    /// made it.
-    pub(crate) fn check_copy(&mut self, path: &str, original: &str, files: &mut dyn Files) {
-        if !self.given.copy && files.stat(original).is_ok() {
-            self.given.copy = true;
-            self.notices.push(format!(
-                "the source reads both {original} and {path}; if one is a copy of the other, each \
-                 line counts twice: remove the copy, or choose patterns that leave it out, and \
-                 start over with --fresh"
-            ));
-        }
-    }
-
-    /// Names the current file, which has ended inside a list of JSON values.
-    pub(crate) fn open_list(&mut self, cursor: &Cursor) {
-        if !std::mem::replace(&mut self.given.list, true) {
-            self.notices.push(format!(
-                "{} has a list of JSON values without its end `]`; if the file is not complete, \
-                 the last values are missing",
-                cursor.path
             ));
         }
     }

@@ -1,4 +1,4 @@
-//! A record that is written as a line is read as that line, or the user hears of it.
+//! A record that is written as a line is read as that line, or it is refused.
 
 use gear_core::api::sink::IoQueue;
 use proptest::prelude::*;
@@ -7,9 +7,9 @@ use super::Format;
 use crate::files::Line;
 use crate::files::text::lines::{Lines, NextLine};
 
-/// Appends the line of a text in the strict format. False if it is refused.
+/// Appends the line of a text. False if it is refused.
 fn write(text: &str, out: &mut Vec<u8>) -> bool {
-    let (format, before) = (Format::<String>::display().with_strict_lines(), out.len());
+    let (format, before) = (Format::<String>::display(), out.len());
     format.write(text.to_owned(), out, &mut IoQueue::default());
     out.len() > before
 }
@@ -40,18 +40,9 @@ fn only_a_text_that_would_change_is_refused() {
 }
 
 #[test]
-fn several_lines_are_written_with_one_warning_unless_a_function_appends_them() {
+fn several_lines_are_written_if_a_function_appends_them() {
     let (mut out, mut io) = (Vec::new(), IoQueue::default());
     let own = Format::<String>::new(|text, out: &mut Vec<u8>| out.extend(text.bytes()));
     own.write("a\nb\n".to_owned(), &mut out, &mut io);
-    let first = Format::<String>::display();
-    first.write("c".to_owned(), &mut out, &mut io);
-    assert!(io.take_warnings().is_empty());
-    // Each folder of a sink has a copy of the format.
-    for format in [first.clone(), first] {
-        format.write("d\ne".to_owned(), &mut out, &mut io);
-    }
-    assert_eq!(out, b"a\nb\nc\nd\ne\nd\ne\n");
-    let warnings = io.take_warnings();
-    assert!(matches!(&warnings[..], [it] if it.contains("`.strict_lines()`")), "{warnings:?}");
+    assert_eq!(out, b"a\nb\n");
 }

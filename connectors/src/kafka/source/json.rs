@@ -13,7 +13,7 @@ use gear_core::effect::IoError;
 use serde::Deserialize;
 
 use super::{KafkaReader, KafkaSource, Whole};
-use crate::codecs::doubts::Doubts;
+use crate::codecs::doubts::{begin_record, check_times};
 use crate::codecs::guard::{SKIPPED_PER_TURN, guarded};
 use crate::codecs::lending::{Arena, Decodable, Lender};
 use crate::codecs::tombstone;
@@ -57,8 +57,8 @@ impl<T: Decodable, F: Faults> SourceConnector for JsonSource<T, F> {
     }
 
     fn source(&self) -> JsonReader<T, F> {
-        let (doubts, arena, records) = Default::default();
-        JsonReader { messages: self.messages.source(), doubts, arena, records }
+        let (arena, records) = Default::default();
+        JsonReader { messages: self.messages.source(), arena, records }
     }
 
     fn is_typed(&self) -> bool {
@@ -69,7 +69,6 @@ impl<T: Decodable, F: Faults> SourceConnector for JsonSource<T, F> {
 /// Reads the partitions of a [`JsonSource`] that one task has.
 pub struct JsonReader<T, F: Faults = NoFaults> {
     messages: KafkaReader<Whole, F>,
-    doubts: Doubts,
     arena: Arena,
     records: PhantomData<fn() -> T>,
 }
@@ -85,13 +84,15 @@ fn decode<'de, V: Deserialize<'de>>(
     value: Option<&'de [u8]>,
     lender: Lender<'de>,
 ) -> Result<V, String> {
-    guarded(|| {
+    begin_record();
+    let record = guarded(|| {
         let Some(bytes) = value else { return tombstone::decode() };
         match simdutf8::basic::from_utf8(bytes) {
             Ok(text) => json::record(text.strip_prefix('\u{feff}').unwrap_or(text), lender),
             Err(_) => json::decode(bytes).map_err(|error| error.to_string()),
         }
-    })?
+    })??;
+    check_times().map(|()| record)
 }
 
 impl<T: Decodable, F: Faults> Source for JsonReader<T, F> {
@@ -117,18 +118,16 @@ impl<T: Decodable, F: Faults> Source for JsonReader<T, F> {
                 other => return Ok(other),
             }
             self.arena.clear();
-            self.doubts.begin();
             let (meta, parts) = self.messages.current_parts();
             match (decode(parts.value, self.arena.lender()), parts.value) {
                 (Ok(record), _) => {
-                    self.doubts.end(|| "a message".to_owned());
                     take(meta, record);
                     return Ok(Advance::Record);
                 }
-                (Err(reason), Some(bytes)) => {
-                    return Ok(self.messages.malformed(bytes.to_vec(), reason));
+                (Err(_), None) if tombstone::repeats_delete::<T::View<'_>>() => {}
+                (Err(reason), bytes) => {
+                    return Ok(self.messages.malformed(bytes.unwrap_or_default().to_vec(), reason));
                 }
-                (Err(_), None) => tombstone::leave_out::<T::View<'_>>("json", &mut self.doubts),
             }
         }
         Ok(Advance::Wait(cx.now))
@@ -176,7 +175,7 @@ impl<T: Decodable, F: Faults> Source for JsonReader<T, F> {
     }
 
     fn notice(&mut self) -> Option<String> {
-        self.messages.notice().or_else(|| self.doubts.take())
+        self.messages.notice()
     }
 }
 
@@ -209,7 +208,7 @@ mod tests {
                 Advance::Record => found.push(format!("{:?}", reader.current().1)),
                 Advance::Malformed { bytes, reason, .. } => {
                     let again = reader.decode_again_borrowed(&bytes).unwrap();
-                    assert_eq!(again.unwrap_err(), reason);
+                    assert!(again.unwrap_err() == reason || bytes.is_empty(), "{reason}");
                     found.push(reason);
                 }
                 Advance::Wait(until) => cx.now = cx.now.max(until),
@@ -227,10 +226,9 @@ mod tests {
         }
         let good = [&br#"{"page_name": "/"}"#[..], b"\xef\xbb\xbf{\"pageName\": \"\\u00e9\"}"];
         let bad = [&b"{}"[..], b"", b"\0\0\0\0\x07{}", b"{\"page_name\": \"\xff\"}"];
-        let values: Vec<_> = good.into_iter().chain(bad).map(Some).chain([None, None]).collect();
+        let values: Vec<_> = good.into_iter().chain(bad).map(Some).chain([None]).collect();
         let found = read::<Click<'_>>(&values);
-        let deletion = "a message without a value deletes its key, and such messages are left \
-            out; to get them as `None`, read the topic with `.json::<Option<..>>`";
+        let deletion = "the message has no value, so it deletes its key";
         let expected = ["\"/\"", "\"é\"", "missing field", "EOF", "(schema 7)", "UTF-8", deletion];
         assert_eq!(found.len(), expected.len(), "{found:?}");
         assert!(found.iter().zip(expected).all(|(found, it)| found.contains(it)), "{found:?}");

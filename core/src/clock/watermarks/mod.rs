@@ -78,6 +78,8 @@ pub struct PartitionClocks {
     /// The records that are too far ahead to move the event time of their partition.
     jumps: TimeJumps,
     units: TimeUnitCheck,
+    /// With `any_jump`, a time that seems to have the wrong unit does not stop the job.
+    trusts_times: bool,
     /// What the records get that have the time of their arrival.
     arrival: Option<ArrivalClock>,
     /// The present record gets the earliest time if it has this one.
@@ -106,6 +108,7 @@ impl PartitionClocks {
         let mut clocks = Self {
             jumps: TimeJumps::new(watermarks.jump_max.filter(|_| is_ours)),
             units: TimeUnitCheck::Unsuspected,
+            trusts_times: watermarks.jump_max.is_none(),
             arrival: watermarks.is_arrival.then(ArrivalClock::new),
             silence: SilentAdvance::new(watermarks.advance_after),
             watches_records: matches!(watermarks.strategy, Strategy::Custom(_)),
@@ -493,6 +496,11 @@ impl PartitionClocks {
     /// A record that is far ahead and of which the user should know. Each is given once.
     pub(crate) fn take_far(&mut self) -> Option<FarRecord> {
         self.jumps.take_far().filter(|_| !self.assumes_unsorted())
+    }
+
+    /// A record whose time has the wrong unit, as good as certainly.
+    pub(crate) fn certain_wrong_unit(&self) -> Option<WrongUnit> {
+        self.units.certain().filter(|_| !self.trusts_times)
     }
 
     /// A record whose time was probably read with the wrong unit. Only one is given, once.

@@ -1,7 +1,7 @@
 //! The harness: an app master and an executor, which each call runs until they have nothing to do.
 
 use std::cell::Cell;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -71,6 +71,7 @@ pub struct Harness {
     master_now: Time,
     starts: u64,
     notices: Vec<Notice>,
+    pub(super) metric_names: BTreeSet<String>,
     refused: RefusedRecords,
     /// True once the test has shown that it thinks of bad records.
     expects_bad_records: Cell<bool>,
@@ -224,6 +225,7 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
             master_now: Time::ZERO,
             starts: 1,
             notices: Vec::new(),
+            metric_names: BTreeSet::new(),
             refused,
             expects_bad_records: Cell::new(self.expects_bad_records),
             has_looked: Cell::new(false),
@@ -346,6 +348,8 @@ impl Harness {
     /// Why the job cannot continue.
     pub fn try_crash_and_restore_with(&mut self, parallelism: u32) -> Result<()> {
         self.options.parallelism = Some(parallelism);
+        // The names of its metrics stay known.
+        _ = self.metrics();
         self.starts += 1;
         self.mail.clear();
         self.disk.crash();

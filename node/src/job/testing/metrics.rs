@@ -11,7 +11,7 @@ use super::Harness;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metrics {
     series: Vec<Series>,
-    /// The names of all metrics, also of those whose series a label has left out.
+    /// The names of all metrics, also of those from before a crash, or with other labels.
     names: BTreeSet<String>,
 }
 
@@ -21,7 +21,8 @@ impl Harness {
     pub fn metrics(&mut self) -> Metrics {
         let tasks = self.executor.task_figures();
         let series = own_series(tasks.values().flat_map(|task| &task.connector));
-        Metrics { names: series.iter().map(|it| it.name.clone()).collect(), series }
+        self.metric_names.extend(series.iter().map(|it| it.name.clone()));
+        Metrics { series, names: self.metric_names.clone() }
     }
 }
 

@@ -22,7 +22,7 @@ fn a_job_that_reads_a_folder_once_reads_each_of_its_files() {
         "app_1.log",
     ];
     names.iter().for_each(|name| disk.put(&format!("logs/{name}"), format!("{name}\n")));
-    disk.put("logs/app.1.log.gz", gzip(b"zipped\n"));
+    disk.put("logs/app.2.log.gz", gzip(b"zipped\n"));
     let mut reader = start(&source(["logs"]), &[], &mut disk);
     assert_eq!(sorted(&mut reader, &mut disk), lines(&format!("{} zipped", names.join(" "))));
 }

@@ -215,8 +215,8 @@ fn lines_that_end_with_a_return_alone_are_told() {
 }
 
 #[test]
-fn a_copy_that_is_read_beside_its_file_is_told() {
-    for (copy, pattern, is_told) in [
+fn a_copy_that_is_read_beside_its_file_is_refused() {
+    for (copy, pattern, is_refused) in [
         ("in/a.gz", "in", true),
         ("in/a~", "in/*", true),
         ("in/a.gz", "in/*.gz", false),
@@ -228,9 +228,9 @@ fn a_copy_that_is_read_beside_its_file_is_told() {
         let mut reader = connector.source();
         let partitions = new(connector.partitions(&mut disk).unwrap());
         reader.open(&partitions, &mut cx(&mut disk)).unwrap();
-        read(&mut reader, &mut disk, usize::MAX, text).unwrap();
-        let notice = reader.notice().unwrap_or_default();
-        assert_eq!(notice.contains(&format!("both in/a and {copy}")), is_told, "{copy}");
+        let error = read(&mut reader, &mut disk, usize::MAX, text).err();
+        let names_both = error.map(|it| it.contains(&format!("both in/a and {copy}")));
+        assert_eq!(names_both, is_refused.then_some(true), "{copy}");
     }
 }
 

@@ -132,8 +132,8 @@ fn a_long_record_is_skipped_to_its_end() {
 }
 
 #[test]
-fn a_list_without_its_end_is_told() {
-    for (content, is_told) in
+fn a_list_without_its_end_is_refused() {
+    for (content, is_refused) in
         [("[{\"at\": 1},\n", true), ("[{\"at\": 1}\n]\n", false), ("{}\n", false)]
     {
         let mut disk = ModelDisk::new(0);
@@ -142,9 +142,10 @@ fn a_list_without_its_end_is_told() {
         let mut reader = connector.source();
         let partitions = new(connector.partitions(&mut disk).unwrap());
         reader.open(&partitions, &mut cx(&mut disk)).unwrap();
-        while reader.advance(&mut cx(&mut disk)).unwrap() != Advance::End {}
-        let notice = reader.notice().unwrap_or_default();
-        assert_eq!(notice.contains("without its end `]`"), is_told, "{content}");
+        let mut steps = std::iter::repeat_with(|| reader.advance(&mut cx(&mut disk)));
+        let error = steps.find(|it| matches!(it, Ok(Advance::End) | Err(_))).unwrap().err();
+        let says_why = error.map(|it| it.contains("without its end `]`"));
+        assert_eq!(says_why, is_refused.then_some(true), "{content}");
     }
 }
 

@@ -416,6 +416,11 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
             clocks.on_back_pressure(cx.now.since(since));
         }
         let polled = self.turn(cx)?;
+        if let Some(wrong) = self.next.clocks().and_then(|clocks| clocks.certain_wrong_unit()) {
+            let partition = self.partitions.get(wrong.partition() as usize);
+            let what = wrong.describe(partition.map_or("", String::as_str));
+            return Err(what + ". If the time is right, add `.any_jump()` to the watermarks");
+        }
         if polled == PollResult::More {
             self.busy = Some((cx.now, BACK_PRESSURE_MIN));
         }

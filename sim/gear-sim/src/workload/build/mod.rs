@@ -3,6 +3,7 @@
 mod disorder;
 mod forgetting;
 mod joins;
+mod mistakes;
 mod ordered;
 mod windows;
 
@@ -242,22 +243,7 @@ pub(crate) fn build_reading(plan: &Plan, build: &Build, manners: &[Manner]) -> B
         late: format!("sink-{late}"),
     });
     sinks.extend(judged);
-    // A random plan means nothing, so it may drop an output, or add up what replaces each other.
-    let job = app.finish_despite(|error| {
-        use gear_core::dsl::JobError::{
-            ChangingWindows, NeverEmitted, OvertakingRecords, RepeatedResults, ReplacedValues,
-            UnreadOutput,
-        };
-        matches!(
-            error,
-            UnreadOutput { .. }
-                | RepeatedResults { .. }
-                | ReplacedValues { .. }
-                | ChangingWindows { .. }
-                | OvertakingRecords { .. }
-                | NeverEmitted { .. }
-        )
-    });
+    let job = app.finish_despite(mistakes::is_meant);
     let job = job.unwrap_or_else(|errors| panic!("the plan {plan:?} is refused: {errors:?}"));
     let alarms = alarms.into_iter().map(|(_, name)| name).collect();
     let at_least_once = build.at_least_once;
