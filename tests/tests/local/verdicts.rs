@@ -233,6 +233,24 @@ fn a_race_with_a_table_stays_a_race_in_its_example() {
 }
 
 #[test]
+fn a_panic_in_one_order_is_found_whichever_order_the_run_without_faults_has() {
+    for deposit in [0, 1] {
+        let job = move |app: &mut App| -> Result<()> {
+            let account = numbers(app).broadcast().map("copy", |it| it).key_by(|_| ());
+            let balance = account.fold("balance", false, move |has_money, number| {
+                *has_money |= number == deposit;
+                assert!(*has_money, "it is overdrawn");
+            });
+            balance.sink("out", blackhole::sink());
+            Ok(())
+        };
+        let cluster = Cluster::new(job).input("in", Recording::partitions([[0_u64], [1]]));
+        let message = failure(|| cluster.output("out").check(Seeds::first(20)));
+        assert_says(&message, "the job panics in `balance`", &["it is overdrawn"]);
+    }
+}
+
+#[test]
 fn the_model_sorts_what_a_job_sorts() {
     let job = |app: &mut App| -> Result<()> {
         let time = |it: &u64| EventTime::from_seconds(*it as i64);

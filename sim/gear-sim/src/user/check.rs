@@ -73,7 +73,14 @@ impl<O: Clone + Sync> Cluster<'_, O> {
         for _ in (1..REPLAYS).filter(|_| is_replay && !self.turmoil) {
             swept = if swept.failed.is_some() { swept } else { sweep_with(1) };
         }
-        let Sweep { all, failed, panic } = swept;
+        let Sweep { all, mut failed, panic } = swept;
+        // If the run without faults has refused a record, its output is not the right one.
+        let has_bad_record = |run: &Run| run.flaw() == Some(Flaw::BadRecord);
+        if work.reference.as_ref().is_some_and(has_bad_record)
+            && !failed.as_ref().is_some_and(has_bad_record)
+        {
+            failed = Some(self.run_once(&work, without_faults()));
+        }
         if let Some(failed) = failed {
             let is_misspelt = failed.flaw() == Some(Flaw::StateLeft)
                 && self.leaks(&failed.journal).next().is_none();
