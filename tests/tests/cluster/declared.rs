@@ -78,10 +78,19 @@ fn apply_does_what_is_needed_and_each_record_counts_once() {
 fn an_app_that_has_finished_needs_no_other_size() {
     let cluster = Cluster::start(NODE, 1, 1);
     let out = cluster.path("out").display().to_string();
-    let job = ["--wait", HOSTILE, "--", "--case=bad", "--count=10", "--out", &out, "--parallelism"];
+    let job = ["--wait", HOSTILE, "--", "--case=bad", "--count=10", "--on-bad-record=keep"];
     for (tasks, done) in [("1", "is being submitted"), ("2", "is unchanged")] {
-        says(run(&cluster, "apply", &[&job[..], &[tasks]].concat()), done);
+        let options = ["--out", &out, "--parallelism", tasks];
+        says(run(&cluster, "apply", &[&job[..], &options].concat()), done);
     }
+}
+
+#[test]
+fn an_app_fails_whose_results_lack_records_that_it_has_refused() {
+    let cluster = Cluster::start(NODE, 1, 1);
+    let out = cluster.path("out").display().to_string();
+    let job = ["--wait", HOSTILE, "--", "--case=bad", "--count=10", "--out", &out];
+    run(&cluster, "apply", &job).refused(&["in the quarantine: 2 in all", "--on-bad-record keep"]);
 }
 
 #[test]

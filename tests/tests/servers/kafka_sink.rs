@@ -210,7 +210,7 @@ fn put_aside(topic: &str, setting: &str, odd: &[&str]) -> Vec<String> {
     let room = Room::new(JOB);
     let many = ODD.to_string();
     let more = [odd, &[many.as_str(), "--quarantine", "aside"]].concat();
-    let ended = room.run(&arguments(&services, topic, RECORDS, &more)).ok();
+    let ended = room.run(&arguments(&services, topic, RECORDS, &more)).incomplete();
     let aside = RECORDS / ODD;
     assert_eq!(ended.summary("quarantined"), aside, "{ended:?}");
     let files = room.files("aside");
@@ -261,7 +261,8 @@ fn a_topic_that_is_changed_while_a_job_writes_loses_nothing_that_it_accepts() {
         change(&services, topic, setting, value);
         // The job does not know the change, so it notices it after an epoch has committed.
         job.wait().refused(&["committed output", setting, "nothing is lost"]);
-        let (count, more) = (input.count(), [odd, &["--leave-out"]].concat());
+        let (count, more) =
+            (input.count(), [odd, &["--leave-out", "--on-bad-record=keep"]].concat());
         let ended = room.run(&arguments(&services, topic, count, &more)).ok();
         ended.says(&["records of committed output are left out"]);
         judge_from(1, &services, topic, count);

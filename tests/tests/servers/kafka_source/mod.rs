@@ -71,8 +71,8 @@ fn values_in_json_are_lent_to_a_struct_and_a_bad_one_is_refused() {
             _ => {}
         }
     }
+    assert!(found.remove(0).contains("the message has no value"), "{found:?}");
     assert_eq!(found, ["/", "column 2: missing field `page`", "é"]);
-    assert!(std::iter::from_fn(|| reader.notice()).any(|it| it.contains("without a value")));
 }
 
 #[test]
