@@ -99,30 +99,37 @@ fn a_key_that_is_split_into_pages_is_shown_as_a_whole_also_after_a_kill() {
         let second = |it: u64| if it.is_multiple_of(5) { 0 } else { it * 7_919 % 700 * 61 + 3_600 };
         numbers.map(|it| format!("ann {}\n", second(it))).collect()
     };
-    let others: String = (0..600).map(|it| format!("{it:02000} 1\n")).collect();
+    let others = |part: u64| -> String {
+        (part * 600..(part + 1) * 600).map(|it| format!("{it:02000} 1\n")).collect()
+    };
     let operators = ["own", "as-of", "sessions", "hours"];
+    let has_pages = |room: &Room, operator: &str| {
+        let paged = [lsm::PAGES_VERSION, lsm::LSM_FORMATS[3]].map(|it| it as u8);
+        objects(room).iter().any(|path| {
+            path.to_string_lossy().contains(&format!("state/{operator}-"))
+                && fs::read(path).is_ok_and(|it| paged.iter().any(|own| it.get(4) == Some(own)))
+        })
+    };
     let [little, ample] = ["24M", "1G"].map(|memory| {
         let room = Room::new(KEPT);
         room.write("in.txt", "");
         let arguments = ["--parallelism=1", "--epoch-interval=200ms", "--memory", memory];
         let mut job = room.start(&arguments);
-        feed(
-            &room,
-            &mut job,
-            &[lines(0..1_500), others.clone(), lines(1_500..2_000)].concat(),
-            2_000,
-        );
+        feed(&room, &mut job, &[lines(0..1_500), others(0), lines(1_500..2_000)].concat(), 2_000);
+        // A task splits a key only when it exceeds its share of the memory. That share depends on
+        // how far the other tasks are, so the state grows until each task has exceeded it.
+        for part in 1..10 {
+            if memory == "1G" || operators.iter().all(|it| has_pages(&room, it)) {
+                break;
+            }
+            feed_until(&room, &mut job, &(others(part) + "bob 1\n"), "bob", part);
+        }
         let _ = job.kill();
         let mut job = room.start(&arguments);
         feed(&room, &mut job, &lines(2_000..2_500), 2_500);
         let _ = job.kill();
         operators.map(|operator| {
-            let paged = [lsm::PAGES_VERSION, lsm::LSM_FORMATS[3]].map(|it| it as u8);
-            let has_pages = |path: &PathBuf| {
-                path.to_string_lossy().contains(&format!("state/{operator}-"))
-                    && fs::read(path).is_ok_and(|it| paged.iter().any(|own| it.get(4) == Some(own)))
-            };
-            assert_eq!(objects(&room).iter().any(has_pages), memory == "24M", "{operator}");
+            assert_eq!(has_pages(&room, operator), memory == "24M", "{operator}");
             let mut parts: Vec<_> =
                 of_key(&room, operator, "ann").split("; ").map(String::from).collect();
             parts.sort();
