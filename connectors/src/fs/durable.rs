@@ -6,7 +6,9 @@
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+};
 use std::path::{Path, PathBuf};
 
 /// The mode of a file that others may read, as far as the umask allows.
@@ -17,6 +19,8 @@ pub const PRIVATE_FILE: u32 = 0o600;
 pub const SHARED_FOLDER: u32 = 0o777;
 /// The mode of a folder that only its owner may enter.
 pub const PRIVATE_FOLDER: u32 = 0o700;
+/// The bits of a mode that apply to all other users.
+const OTHERS: u32 = 0o007;
 
 /// Creates a folder and the missing ones above it, all with this mode.
 pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
@@ -24,6 +28,44 @@ pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
     let missing: Vec<&Path> = path.ancestors().take_while(is_missing).collect();
     DirBuilder::new().recursive(true).mode(mode).create(path)?;
     missing.into_iter().try_for_each(sync_name)
+}
+
+/// Creates a folder that only its owner may enter, or closes one that all users can enter. The
+/// folders above it may serve others. False if it stays open: it has an entry that is not `is_own`,
+/// so others may need it, or it belongs to another user.
+pub fn create_private_folder(path: &Path, is_own: impl Fn(&str) -> bool) -> io::Result<bool> {
+    const STICKY: u32 = 0o1000;
+    create_folder(folder_of(path), SHARED_FOLDER)?;
+    create_folder(path, PRIVATE_FOLDER)?;
+    let mode = fs::metadata(path)?.mode();
+    if mode & OTHERS == 0 {
+        return Ok(true);
+    }
+    let is_own = |entry: fs::DirEntry| entry.file_name().to_str().is_some_and(&is_own);
+    let is_ours = mode & STICKY == 0 && fs::read_dir(path)?.all(|it| it.is_ok_and(is_own));
+    Ok(is_ours && fs::set_permissions(path, fs::Permissions::from_mode(PRIVATE_FOLDER)).is_ok())
+}
+
+/// As [`create_private_folder`]. If the folder stays open, its `parts` are closed instead.
+pub fn create_private_parts(
+    path: &Path,
+    parts: &[&str],
+    is_own: impl Fn(&str) -> bool,
+) -> io::Result<()> {
+    if !create_private_folder(path, |name| parts.contains(&name) || is_own(name))? {
+        for part in parts {
+            create_private_folder(&path.join(part), |_| true)?;
+        }
+    }
+    Ok(())
+}
+
+/// Leaves a file to its owner, if all users can read it.
+pub fn close_file(path: &Path) -> io::Result<()> {
+    if fs::metadata(path)?.mode() & OTHERS == 0 {
+        return Ok(());
+    }
+    fs::set_permissions(path, fs::Permissions::from_mode(PRIVATE_FILE))
 }
 
 /// Creates or replaces a file atomically: after a crash it has the old content or the new one.
@@ -120,9 +162,11 @@ pub struct ExportFile {
 }
 
 impl ExportFile {
-    /// Creates the file, or empties it.
+    /// Creates the file for its owner alone, or empties it.
     pub fn create(path: &Path) -> io::Result<Self> {
-        Ok(Self { file: io::BufWriter::new(File::create(path)?), path: path.into() })
+        let mut options = OpenOptions::new();
+        let file = options.write(true).create(true).truncate(true).mode(PRIVATE_FILE).open(path)?;
+        Ok(Self { file: io::BufWriter::new(file), path: path.into() })
     }
 
     /// Returns when all that was written is on the disk.
@@ -165,6 +209,24 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"new");
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, PRIVATE_FILE);
         assert_eq!(fs::read_dir(folder_of(&path)).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_folder_is_closed_unless_others_may_need_it() {
+        let room = tempfile::tempdir().unwrap();
+        let mode = |path: &str| fs::metadata(room.path().join(path)).unwrap().mode() & 0o777;
+        for (folder, before, entry) in
+            [("ours", 0o755, "lock"), ("group", 0o750, "lock"), ("shared", 0o755, "notes")]
+        {
+            let path = room.path().join(folder);
+            fs::create_dir_all(path.join(entry)).unwrap();
+            fs::set_permissions(&path, fs::Permissions::from_mode(before)).unwrap();
+        }
+        for folder in ["new/below", "ours", "group", "shared"] {
+            create_private_parts(&room.path().join(folder), &["state"], |it| it == "lock").unwrap();
+        }
+        let found = ["new/below", "ours", "group", "shared", "shared/state"].map(mode);
+        assert_eq!(found, [0o700, 0o700, 0o750, 0o755, 0o700]);
     }
 
     #[test]

@@ -77,6 +77,9 @@ impl NodeDisk {
         if matches!(path.try_exists(), Ok(false)) {
             create(path)?;
         }
+        // It has the arguments of all apps, and other users may need the folder around it.
+        durable::close_file(path)
+            .map_err(|error| DiskError::Unusable { path: path.into(), error })?;
         let database = Some(open(path)?);
         Ok(Self { database, path: path.into(), first_write: None })
     }

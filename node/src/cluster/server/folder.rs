@@ -6,16 +6,20 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use gear_connectors::internal::durable::{self, PRIVATE_FOLDER, SHARED_FOLDER};
+use gear_connectors::internal::durable::{self, PRIVATE_FOLDER};
 use gear_core::control::Address;
 use gear_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::checked_json;
 use crate::cluster::os::advice;
+use crate::runtime::drivers::store::CACHE_NAME;
 
 /// The version of the folder's layout.
 const LAYOUT: u32 = 1;
+const FOLDERS: [&str; 4] = ["binaries", "logs", "checkpoints", "secrets"];
+const OTHER_ENTRIES: [&str; 6] =
+    ["lock", "identity.json", "masters.redb", "apps.json", "store.json", CACHE_NAME];
 
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -143,22 +147,18 @@ impl DataFolder {
             path: path.into(),
             error,
         };
-        // The master stores secrets of apps there, and jobs their state. The folders above it may
-        // also serve others.
-        durable::create_folder(root.parent().unwrap_or(root), SHARED_FOLDER)
-            .and_then(|()| durable::create_folder(root, PRIVATE_FOLDER))
-            .map_err(|error| unusable(root, error))?;
+        // The master stores secrets of apps there, and jobs their state.
+        let is_own = |name: &str| OTHER_ENTRIES.contains(&name);
+        durable::create_private_parts(root, &FOLDERS, is_own).map_err(|it| unusable(root, it))?;
         // The path must be absolute, because child processes get paths in the folder and may have
         // another working folder.
         let root = fs::canonicalize(root).map_err(|error| unusable(root, error))?;
         let path = root.join("lock");
         let locked = lock(&path).map_err(|error| unusable(&path, error))?;
         let lock = locked.map_err(|holder| FolderError::InUse { folder: root.clone(), holder })?;
-        for (name, mode) in
-            [("binaries", 0o755), ("logs", 0o755), ("checkpoints", 0o755), ("secrets", 0o700)]
-        {
-            let path = root.join(name);
-            durable::create_folder(&path, mode).map_err(|error| unusable(&path, error))?;
+        for path in FOLDERS.map(|name| root.join(name)) {
+            durable::create_folder(&path, PRIVATE_FOLDER)
+                .map_err(|error| unusable(&path, error))?;
         }
         Ok(Self { root, _lock: lock })
     }
@@ -195,7 +195,7 @@ impl DataFolder {
 
     /// The folder with copies of large states, if the checkpoint store is on the network.
     pub(crate) fn cache(&self) -> PathBuf {
-        self.root.join(crate::runtime::drivers::store::CACHE_NAME)
+        self.root.join(CACHE_NAME)
     }
 
     /// The default checkpoint store, for a cluster of one node.

@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use rustix::io::Errno;
 use rustix::process::{Pid, getpid, test_kill_process};
 
-use gear_connectors::internal::durable::{self, SHARED_FOLDER};
+use gear_connectors::internal::durable;
 
-use super::RunError;
+use super::{RunError, STATE_PARTS};
+use crate::runtime::drivers::store::CACHE_NAME;
 
 /// How long to wait for the lock: a process that is about to end may still hold it.
 const LOCK_WAIT: Duration = Duration::from_secs(2);
@@ -42,7 +43,8 @@ impl StateLock {
             folder: folder.into(),
             reason: error.to_string(),
         };
-        durable::create_folder(folder, SHARED_FOLDER).map_err(unusable)?;
+        let is_own = |name: &str| ["lock", CACHE_NAME].contains(&name);
+        durable::create_private_parts(folder, &STATE_PARTS, is_own).map_err(unusable)?;
         let path: PathBuf = folder.join("lock");
         let mut file = OpenOptions::new()
             .create(true)

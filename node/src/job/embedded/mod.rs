@@ -411,9 +411,12 @@ pub(crate) fn open_store(
     Ok(JobStore::local(objects, folder))
 }
 
+/// The folders with objects in a state folder.
+const STATE_PARTS: [&str; 4] = ["log", "state", "quarantine", "output"];
+
 /// Removes what interrupted writes have left in a state folder that only this process uses.
 fn sweep(folder: &Path) {
-    for part in ["log", "state", "quarantine", "output"].map(|part| folder.join(part)) {
+    for part in STATE_PARTS.map(|part| folder.join(part)) {
         // A leftover does no harm.
         if let Err(error) = crate::runtime::drivers::store::sweep(&part, Duration::ZERO) {
             let part = part.display();

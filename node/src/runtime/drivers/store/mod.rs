@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use futures_util::future::BoxFuture;
-use gear_connectors::internal::durable::{self, SHARED_FOLDER};
+use gear_connectors::internal::durable;
 use gear_connectors::objects::{describe, is_too_large, is_undecided};
 use gear_core::effect::{Blob, StoreReply, StoreRequest};
 use gear_core::request::Ranges;
@@ -123,7 +123,8 @@ impl CheckpointStore {
         let folder: PathBuf =
             parsed.to_file_path().map_err(|()| wrong("its path is not absolute".into()))?;
         let failed = |reason: String| StoreError::Open { url: url.into(), reason };
-        durable::create_folder(&folder, SHARED_FOLDER)
+        let is_own = |name: &str| [ID, "probes"].contains(&name);
+        durable::create_private_parts(&folder, &["apps", "jobs"], is_own)
             .map_err(|error| failed(error.to_string()))?;
         let objects = local(&folder).map_err(|error| failed(describe(&error)))?;
         Ok(Self { url: url.into(), objects })
