@@ -91,6 +91,23 @@ impl JobArguments {
         self.0.into_iter().flat_map(|it| it.words).collect()
     }
 
+    /// The words without the values of the job's own options, of which any may be a password.
+    #[must_use]
+    pub fn without_values(self) -> Vec<String> {
+        let mut all = Vec::new();
+        for JobArgument { meaning, mut words } in self.0 {
+            if meaning == ArgumentKind::Other {
+                let name = words[0].split('=').next().filter(|it| it.starts_with("--"));
+                let name =
+                    name.map(|it| if it == words[0] { it.into() } else { [it, "=***"].concat() });
+                words.fill("***".into());
+                words[0] = name.unwrap_or_else(|| "***".into());
+            }
+            all.append(&mut words);
+        }
+        all
+    }
+
     /// The range of executors, if they have one.
     #[must_use]
     pub fn range(&self) -> Option<ExecutorRange> {

@@ -8,7 +8,6 @@ use gear_connectors::os::is_unread;
 use gear_core::control::ExecutorRange;
 use gear_core::dag::{explain_dot, explain_text};
 use gear_core::dsl::{App, Job, Settings};
-use gear_core::request::ShellWord;
 
 use crate::job::capture::{CaptureOptions, has_room_for};
 use crate::job::embedded::{self, Arguments, VaryingOption};
@@ -262,10 +261,8 @@ impl<'a> ParsedCommand<'a> {
                 Some(file) => {
                     print::tell(format_args!("all quarantined records are in {}", file.display()));
                 }
-                None => print::tell(format_args!(
-                    "to see all quarantined records: {}",
-                    own_command("--show-quarantine")
-                )),
+                // The command itself may have secrets, which must not reach a log.
+                None => print::tell("to see all quarantined records, add --show-quarantine"),
             }
         }
         if let Some(failure) = report.incomplete(&self.runtime) {
@@ -285,18 +282,6 @@ fn failed(name: &str, error: &(dyn std::error::Error + 'static)) -> ExitCode {
     }
     print::tell(format_args!("{name}: {error}"));
     ExitCode::FAILURE
-}
-
-/// Options that say how to run the job, and not which job it is.
-const RUN_OPTIONS: [&str; 6] =
-    ["--fresh", "--take-over", "--drop-state", "--fall-back", "--quiet", "--dashboard"];
-
-/// The command that started this program, with one more option.
-fn own_command(more: &str) -> String {
-    let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
-    let words = words.filter(|word| !RUN_OPTIONS.contains(&word.as_str()));
-    let words: Vec<String> = words.map(|word| ShellWord(&word).to_string()).collect();
-    format!("{} {more}", words.join(" "))
 }
 
 /// Describes a job and checks it.

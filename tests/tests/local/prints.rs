@@ -332,10 +332,12 @@ fn the_end_of_a_run_names_the_first_bad_record_of_each_kind() {
     let room = Room::new(WORD_COUNT);
     room.write("in/text.txt", b"a\nb\n\xff\n\xfe\n");
     let ended = room.run(&["in", "--quiet"]).incomplete();
-    let command = "in --show-quarantine";
+    let command = "add --show-quarantine";
     let ended = ended.says(&["2 quarantined records of `lines`", "line 3 of in/text.txt", command]);
     let shown = room.run(&["in", "--show-quarantine"]).ok();
     assert_eq!(shown.out.lines().count(), 2, "{ended:?}{shown:?}");
+    let mode = std::fs::metadata(room.path("gear-state/word-count")).unwrap().permissions();
+    assert_eq!(std::os::unix::fs::PermissionsExt::mode(&mode) & 0o777, 0o700);
     let _ = room.run(&["in"]).incomplete().says(&["finished before", "--on-bad-record keep"]);
     let _ = room.run(&["in", "--on-bad-record", "keep"]).ok();
 

@@ -56,7 +56,7 @@ fn other_arguments_are_refused_on_the_same_state() {
     let _ = room.run(&["text.txt"]).ok();
     let before = room.files("out");
     let refused = room.run(&["other.txt"]);
-    refused.refused(&["PATH was `text.txt`, and is `other.txt` now", "--fresh", "state folder"]);
+    refused.refused(&["PATH had another value", "--fresh", "state folder"]);
     assert!(room.files("out") == before);
     // Options for how a job runs, and for what it prints, do not identify it, so they may change.
     let _ = room.run(&["text.txt", "--parallelism", "3", "--epoch-interval", "50ms"]).ok();
@@ -188,10 +188,10 @@ fn a_job_that_runs_at_most_once_skips_what_a_killed_process_may_have_read() {
 }
 
 #[test]
-fn a_job_whose_operators_have_changed_says_what_is_missing() {
+fn a_job_whose_options_choose_other_operators_names_the_option() {
     let room = Room::new(HOSTILE);
     let _ = room.run(&["--case", "bad", "--count", "10"]).incomplete();
-    room.run(&["--case", "large", "--count", "10"]).refused(&["Large", "Bad"]);
+    room.run(&["--case", "large", "--count", "10"]).refused(&["--case had another value"]);
 }
 
 #[test]
@@ -278,7 +278,7 @@ fn the_state_of_an_older_version_is_accepted_whatever_options_are_new() {
     room.write("out/part-00000-000001.tsv", "be\t2\nnot\t1\nor\t1\nto\t2\n");
     let ended = room.run(&["text.txt", "--top", "2"]).ok().says(&["finished before"]);
     assert_eq!(ended.out.lines().count(), 2, "{ended:?}");
-    room.run(&["text.txt", "--out", "b"]).refused(&["--out was `out`, and is `b` now"]);
+    room.run(&["text.txt", "--out", "b"]).refused(&["--out had another value"]);
     let _ = room.run(&["text.txt", "--fresh"]).ok();
     assert_eq!(room.table("out")["be"], "2");
 }

@@ -101,7 +101,7 @@ impl Arguments {
         Identity {
             app: app.into(),
             digest: xxhash_rust::xxh3::xxh3_64(self.text.as_bytes()),
-            arguments: self.text.clone(),
+            arguments: if self.known.is_some() { masked(&self.text) } else { self.text.clone() },
         }
     }
 
@@ -153,8 +153,10 @@ fn differences(
     now: &str,
     known: &BTreeMap<String, KnownOption>,
 ) -> Option<Vec<String>> {
+    // What a version before 0.2.0 has stored is not masked.
+    let plain = fields(Value::parse(now)?, known);
+    let now = fields(Value::parse(&masked(now))?, known);
     let before = fields(Value::parse(before)?, known);
-    let now = fields(Value::parse(now)?, known);
     let names: BTreeSet<&String> = before.keys().chain(now.keys()).collect();
     let mut found = Vec::new();
     for name in names {
@@ -164,13 +166,17 @@ fn differences(
         }
         let shown = option.map_or(name.as_str(), |option| &option.shown);
         match (before.get(name), now.get(name)) {
-            (Some(before), Some(now)) if before != now => {
-                let (before, now) = (given(before), given(now));
-                found.push(format!("{shown} was {before}, and is {now} now{}", remedy(name)));
+            (Some(before), Some(now)) if before != now && Some(before) != plain.get(name) => {
+                let change = match (is_given(before), is_given(now)) {
+                    (true, true) => "had another value",
+                    (true, false) => "was given, and is not now",
+                    (false, _) => "was not given",
+                };
+                found.push(format!("{shown} {change}{}", remedy(name)));
             }
             // The option is new in this version of the job.
-            (None, Some(now)) if option.is_some_and(|option| !option.is_default) => {
-                found.push(format!("{shown} did not exist, and is {} now", given(now)));
+            (None, Some(_)) if option.is_some_and(|option| !option.is_default) => {
+                found.push(format!("{shown} did not exist"));
             }
             // It is the same, or this version of the job no longer has it.
             _ => {}
@@ -191,8 +197,30 @@ fn remedy(field: &str) -> String {
     )
 }
 
-fn given(value: &str) -> String {
-    if value == ABSENT || value.is_empty() { "not given".into() } else { format!("`{value}`") }
+fn is_given(value: &str) -> bool {
+    value != ABSENT && !value.is_empty()
+}
+
+/// The text of `Debug` with a digest in place of each string and character, because any option may
+/// be a password. A digest is too short to tell which string it stands for.
+fn masked(text: &str) -> String {
+    let (mut all, mut chars) = (String::new(), text.chars());
+    while let Some(next) = chars.next() {
+        if !matches!(next, '"' | '\'') {
+            all.push(next);
+            continue;
+        }
+        let mut is_escaped = false;
+        let is_inside = |it: &char| {
+            let is_inside = is_escaped || *it != next;
+            is_escaped = !is_escaped && *it == '\\';
+            is_inside
+        };
+        let inside: String = chars.by_ref().take_while(is_inside).collect();
+        let digest = xxhash_rust::xxh3::xxh3_64(inside.as_bytes()) >> 32;
+        all.push_str(&format!("\"#{digest:08x}\""));
+    }
+    all
 }
 
 /// How `Debug` prints an option that was not given.
@@ -285,16 +313,26 @@ mod tests {
     #[test]
     fn other_options_are_named_as_the_user_writes_them() {
         for (words, differences) in [
-            (&["c"][..], "PATH was `'a b'`, and is `c` now"),
-            (&["a b", "--out", "x"], "--out was `out`, and is `x` now"),
-            (&["a b", "--limit", "5"], "--limit did not exist, and is `5` now"),
-            (&["a b", "--exact"], "--exact did not exist, and is `true` now"),
-            (&["--top", "1"], "PATH was `'a b'`, and is not given now"),
+            (&["c"][..], "PATH had another value"),
+            (&["a b", "--out", "x"], "--out had another value"),
+            (&["a b", "--limit", "5"], "--limit did not exist"),
+            (&["a b", "--exact"], "--exact did not exist"),
+            (&["--top", "1"], "PATH was given, and is not now"),
         ] {
             let error = adopt(words).unwrap_err();
             assert!(error.contains(differences) && error.contains("--fresh"), "{error}");
             assert!(!error.contains(['{', '"']), "{error}");
         }
+    }
+
+    #[test]
+    fn neither_the_state_nor_an_error_has_the_value_of_an_option() {
+        let found = arguments(&["--out", r#"s3cr3t"\"#, "--top", "1"]).identity("job");
+        assert!(!found.arguments.contains("s3cr3t"), "{}", found.arguments);
+        let adopt = |words: &[&str]| arguments(words).adopt(found.clone(), "job", Path::new("a"));
+        assert_eq!(adopt(&["--out", r#"s3cr3t"\"#, "--top", "2"]).ok().as_ref(), Some(&found));
+        let error = adopt(&["--out", "s3cr3t-2"]).unwrap_err().to_string();
+        assert!(error.contains("--out had another value") && !error.contains("s3cr3t"), "{error}");
     }
 
     #[test]

@@ -33,6 +33,8 @@ use super::types::{
     AppDetail, AppErrors, AppFailure, AppLive, AppSummary, ClockHolder, Dag, Done, ExecutorInfo,
     PlacedProcess, Spec, Submitted,
 };
+use crate::cluster::api::http::auth::shown_arguments;
+use crate::cluster::security::Principal;
 use crate::cluster::types::dag_of;
 use crate::cluster::types::errors::{Code, Problem};
 use crate::dashboard::query::{self, AppQuery};
@@ -136,6 +138,7 @@ pub(super) async fn detail(
     State(api): State<Api>,
     Path(app): Path<String>,
     Forwarded(forwarded): Forwarded,
+    axum::Extension(user): axum::Extension<Principal>,
 ) -> Result<Json<AppDetail>, Problem> {
     let app = api.app(&app).await?;
     // The status of an app that has ended still names the nodes of its processes, which are gone.
@@ -152,10 +155,11 @@ pub(super) async fn detail(
     if let Some(live) = live.as_ref().filter(|it| it.halt.is_some() || it.stage == "running") {
         summary = summary.with_halt(live.halt);
     }
+    let spec = Spec::from(&app.spec);
     Ok(Json(AppDetail {
         summary,
         term: app.term.0,
-        spec: Spec::from(&app.spec),
+        spec: Spec { arguments: shown_arguments(spec.arguments, &user), ..spec },
         processes,
         live,
         live_missing,

@@ -142,7 +142,8 @@ mod tests {
         };
         double.write_record(AppId(1), &Record::Epoch(record));
         let (state, app) = (|| State(api.clone()), || Path("words".to_owned()));
-        let listed = versions::versions(state(), app()).await.expect("the app is known").0;
+        let user = axum::Extension(api.access().principal(None).expect("it is open"));
+        let listed = versions::versions(state(), app(), user).await.expect("the app is known").0;
         let listed: Vec<_> =
             listed.into_iter().map(|it| (it.app, it.arguments.join(" "))).collect();
         assert_eq!(listed, [(1, "--fast".to_owned()), (3, scaled.join(" "))]);

@@ -1,8 +1,8 @@
 //! Endpoints for the versions of an app: another binary, other arguments or another parallelism
 //! continue from its state.
 
-use axum::Json;
 use axum::extract::{Path, State};
+use axum::{Extension, Json};
 use gear_core::app::ONLY_BY_RESTART;
 use gear_core::change::{ChangeRequest, UpdateScope, Version, Versions};
 use gear_core::compat::ReasonKind;
@@ -14,10 +14,11 @@ use super::planning::{Planned, plan, refused};
 use super::scaling::{as_scaled, ask_to_scale, shown_as_scaled};
 use crate::cluster::api::apps::TAG;
 use crate::cluster::api::apps::submit::make_ready;
+use crate::cluster::api::http::auth::shown_arguments;
 use crate::cluster::api::http::extract::{Forwarded, Idempotency, Json as Body};
 use crate::cluster::api::nodes::folders::new_folders;
 use crate::cluster::api::{Api, Digest};
-use crate::cluster::security::hex;
+use crate::cluster::security::{Principal, hex};
 use crate::cluster::types::errors::{Code, Problem};
 use crate::cluster::types::{AppSummary, ScaleRequest, Submitted, UpdateRequest, VersionInfo};
 use crate::job::process::Description;
@@ -147,13 +148,14 @@ pub(super) async fn repeated(
 pub(crate) async fn versions(
     State(api): State<Api>,
     Path(app): Path<String>,
+    Extension(user): Extension<Principal>,
 ) -> Result<Json<Vec<VersionInfo>>, Problem> {
     let app = shown_as_scaled(&api, api.app(&app).await?).await;
     let (all, _) = api.apps().await?;
     let info = |Version { status, spec, worked, .. }: Version<'_>| {
         let AppSummary { app, state, reason, committed, .. } = AppSummary::from(status);
         let AppSpec { binary, arguments, executors, .. } = spec;
-        let binary = hex(&binary);
+        let (binary, arguments) = (hex(&binary), shown_arguments(arguments, &user));
         VersionInfo { app, binary, arguments, executors, state, reason, committed, worked }
     };
     Ok(Json(Versions::of(&app, &all).all.into_iter().map(info).collect()))

@@ -4,6 +4,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, header};
 use axum::middleware::Next;
 use axum::response::Response;
+use gear_core::compat::JobArguments;
 
 use super::origins;
 use crate::cluster::api::Api;
@@ -36,6 +37,15 @@ pub(crate) async fn authenticate(
         }
     }
     Ok(next.run(request).await)
+}
+
+/// The arguments of a job as this user may see them.
+pub(crate) fn shown_arguments(arguments: Vec<String>, to: &Principal) -> Vec<String> {
+    if to.role > Role::Viewer {
+        arguments
+    } else {
+        JobArguments::parse(&arguments).without_values()
+    }
 }
 
 /// The token of a request.
@@ -72,7 +82,8 @@ pub(crate) async fn require(
         None => Err(Problem::new(
             Code::NoToken,
             "this cluster requires a token: give one with --token-file or in GEAR_TOKEN, or in the \
-             header `Authorization: Bearer TOKEN`",
+             header `Authorization: Bearer TOKEN`; on 127.0.0.1, the commands of the user who has \
+             started the node find one by themselves",
         )),
         Some(it) if it.role < least => Err(Problem::new(
             Code::NotAllowed,

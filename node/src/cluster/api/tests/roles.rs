@@ -208,6 +208,31 @@ async fn each_role_may_do_what_it_may_and_nothing_else() {
 }
 
 #[tokio::test]
+async fn a_viewer_sees_the_names_of_options_and_not_their_values() {
+    let folder = TempDir::new().expect("there is a folder");
+    let file = TokenFile::at(folder.path().join("tokens.json"));
+    let given = "--parallelism 2 --key s3cr3t --token=s3cr3t -ks3cr3t s3cr3t -- --s3cr3t";
+    let masked = "--parallelism 2 --key *** --token=*** *** *** -- ***";
+    for (role, expected) in [(Role::Viewer, masked), (Role::Operator, given)] {
+        let token = file.create(&role.to_string(), role).expect("it is made");
+        let double = Arc::new(Double::new(1));
+        let arguments = given.split(' ').map(str::to_owned).collect();
+        double.apps.lock().expect("not poisoned")[0].spec.arguments = arguments;
+        let access = Access::new(Some(file.clone()), None, false).expect("it can be read");
+        let router = router(api(&double, access, None));
+        for path in ["/api/v1/apps/1", "/api/v1/apps/1/versions"] {
+            let mut request = request("GET", path, Body::empty());
+            let value = format!("Bearer {token}").parse().expect("it is one");
+            request.headers_mut().insert("authorization", value);
+            let body = router.clone().oneshot(request).await.expect("it answers").into_body();
+            let body = axum::body::to_bytes(body, usize::MAX).await.expect("it is whole");
+            let body = String::from_utf8_lossy(&body).replace(r#"",""#, " ");
+            assert!(body.contains(expected), "{path} as {role}: {body}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_unknown_token_is_no_token_even_where_none_is_needed() {
     let double = Arc::new(Double::new(1));
     let router = router(api(&double, Access::everybody(), None));
