@@ -11,23 +11,17 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
-use gear_core::control::{
-    AppOutcome, AppSpec, AppStatus, ClientRequest, ControlMessage, Peer, Reply, Resources,
-};
+use gear_core::control::{AppOutcome, AppSpec, AppStatus, ClientRequest, Reply, Resources};
 use gear_core::id::{AppId, Epoch, NodeId, RequestId};
-use gear_core::link::handshake::{ConnectionPurpose, Hello, VERSIONS};
-use gear_core::wire::stream::{encode_entry, kind};
-use gear_core::wire::{Decoder, WireEntry, decode_message, message_kind};
 use tempfile::TempDir;
 
+use crate::control::{ANSWER, ask};
 use crate::system::status;
 
 /// The timeout of all waits: longer than anything takes on the slowest machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 /// How often a condition is checked.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long to wait for an answer before the next node is asked.
-const ANSWER: Duration = Duration::from_secs(5);
 /// The memory of a job's process.
 const MEMORY: u64 = 256 << 20;
 /// The first port for nodes. The range is below the ports that the kernel gives to outgoing
@@ -465,8 +459,13 @@ impl Cluster {
     fn ask(&self, number: usize, id: RequestId, request: &ClientRequest) -> Option<Reply> {
         self.nodes[number].child.as_ref()?;
         let (node, cluster) = self.identity(number)?;
-        let at = self.nodes[number].listen;
-        ask(at, (node, cluster), id, request)
+        let Node { listen, options, .. } = &self.nodes[number];
+        let stream = TcpStream::connect_timeout(listen, ANSWER).ok()?;
+        stream.set_read_timeout(Some(ANSWER)).ok()?;
+        if options.iter().any(|it| it == "--insecure") {
+            return ask(stream, (node, cluster), id, request);
+        }
+        ask(crate::owner::tls(stream)?, (node, cluster), id, request)
     }
 
     /// Gives a binary to every node, and returns the hash that names it.
@@ -646,55 +645,4 @@ impl Drop for Cluster {
             }
         }
     }
-}
-
-/// Sends a request to the master of a node over the node's own port, as another node would.
-fn ask(
-    at: SocketAddr,
-    (node, cluster): (NodeId, u64),
-    id: RequestId,
-    request: &ClientRequest,
-) -> Option<Reply> {
-    let mut stream = TcpStream::connect_timeout(&at, ANSWER).ok()?;
-    stream.set_read_timeout(Some(ANSWER)).ok()?;
-    let hello = Hello {
-        versions: VERSIONS,
-        cluster,
-        from: Peer::Client(id.client),
-        to: Peer::Node(node),
-        token: 0,
-        purpose: ConnectionPurpose::Control,
-    };
-    let mut bytes = Vec::new();
-    encode_entry(kind::HELLO, &hello, &mut bytes).expect("a hello is short");
-    stream.write_all(&bytes).ok()?;
-    let mut decoder = Decoder::new();
-    let mut buffer = vec![0; 64 * 1_024];
-    let began = Instant::now();
-    while began.elapsed() < ANSWER {
-        let read = stream.read(&mut buffer).ok().filter(|bytes| *bytes > 0)?;
-        let mut came = &buffer[..read];
-        while let Ok(Some(WireEntry::Message(entry))) = decoder.next(&mut came) {
-            match message_kind(entry).ok()? {
-                kind::WELCOME => {
-                    decoder = Decoder::new();
-                    decoder.admit();
-                    let message = ControlMessage::Request { id, request: request.clone() };
-                    let mut bytes = Vec::new();
-                    encode_entry(kind::CONTROL, &message, &mut bytes).expect("it fits");
-                    stream.write_all(&bytes).ok()?;
-                }
-                kind::CONTROL => {
-                    if let ControlMessage::Reply { id: of, reply } =
-                        decode_message(kind::CONTROL, entry).ok()?
-                        && of == id
-                    {
-                        return Some(reply);
-                    }
-                }
-                _ => {}
-            }
-        }
-    }
-    None
 }

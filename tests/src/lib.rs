@@ -2,6 +2,7 @@
 
 pub mod chaos;
 pub mod cluster;
+mod control;
 pub mod documents;
 pub mod gaps;
 pub mod history;
@@ -9,6 +10,7 @@ pub mod history;
 pub mod kafka;
 pub mod kills;
 pub mod namespaces;
+pub mod owner;
 pub mod process;
 pub mod programs;
 pub mod released;

@@ -9,15 +9,15 @@ use serde_json::Value;
 /// How long to wait for a node's answer.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// Sends a request to a node, and returns the status and the body.
+/// Sends a request to a node as its owner, and returns the status and the body.
 ///
 /// # Errors
 /// If it does not answer.
 pub fn ask(at: SocketAddr, method: &str, path: &str) -> Result<(u16, String)> {
-    ask_with(at, method, path, "")
+    ask_with(at, method, path, &crate::owner::authorization(at))
 }
 
-/// The same with further headers, each of which ends with a line break.
+/// The same with other headers than that of the token, each of which ends with a line break.
 ///
 /// # Errors
 /// If the node does not answer.

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,19 +11,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use rustls::InvalidMessage::InvalidContentType;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
-use url::{Position, Url};
+use url::{Host, Position, Url};
 
 use crate::cluster::security::tls::{self, TlsError};
+use crate::cluster::security::{LocalSecrets, NodeToken};
 #[cfg(test)]
 use crate::cluster::types::errors::Code;
 use crate::cluster::types::errors::Problem;
 use crate::cluster::types::{HOP_HEADER, STALE_HEADER};
 
+/// What `localhost` stands for. Its other address may belong to another user than the node does.
+const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 /// Time limit for connecting.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time limit for a complete answer: longer than any request takes, except savepoints and
@@ -79,13 +84,49 @@ pub enum ClientError {
 
 /// A token. Its debug output hides the secret.
 #[derive(Clone)]
-pub(crate) struct Token(String);
+pub(crate) enum Token {
+    /// The same for all nodes.
+    Given(String),
+    /// That of the owner of each node, if this user has started it.
+    OfOwner(LocalSecrets),
+    /// The one that each such node takes from the other nodes of its owner.
+    OfLocalNode(LocalSecrets),
+}
 
 impl Token {
     /// The token of this text.
     #[must_use]
     pub(crate) fn new(text: &str) -> Self {
-        Self(text.trim().to_owned())
+        Self::Given(text.trim().to_owned())
+    }
+
+    /// The header for a request to this URL. It is looked up for each request, because a node has
+    /// another token after a restart.
+    fn header(&self, url: &Url) -> Option<HeaderValue> {
+        let address = || {
+            let ip = match url.host()? {
+                Host::Ipv4(ip) => IpAddr::V4(ip),
+                Host::Ipv6(ip) => IpAddr::V6(ip),
+                Host::Domain(name) => (name == "localhost").then_some(LOCALHOST)?,
+            };
+            Some(SocketAddr::new(ip, url.port_or_known_default()?))
+        };
+        let token = match self {
+            Self::Given(token) => token.clone(),
+            Self::OfOwner(local) => local.token(address()?)?,
+            Self::OfLocalNode(local) => {
+                NodeToken::of_owner(&local.token(address()?)?).secret().into()
+            }
+        };
+        let mut header = HeaderValue::try_from(format!("Bearer {token}")).ok()?;
+        header.set_sensitive(true);
+        Some(header)
+    }
+}
+
+impl From<NodeToken> for Token {
+    fn from(token: NodeToken) -> Self {
+        Self::new(token.secret())
     }
 }
 
@@ -113,6 +154,7 @@ impl Http {
             .connect_timeout(CONNECT_TIME_MAX)
             .redirect(reqwest::redirect::Policy::none())
             .no_proxy()
+            .resolve("localhost", SocketAddr::new(LOCALHOST, 0))
             .user_agent(concat!("gear-node/", env!("CARGO_PKG_VERSION")))
             .build()
             .expect("its settings are constants but for the authorities, which were read");
@@ -229,9 +271,6 @@ impl Client {
         // `send` decides which node gets it. The library makes a header of the user in this URL.
         let user = &self.nodes.current().user;
         let mut request = self.http.request(method, format!("http://{user}node{path}"));
-        if let Some(Token(token)) = &self.token {
-            request = request.bearer_auth(token);
-        }
         if self.hops {
             request = request.header(HOP_HEADER, "1");
         }
@@ -370,6 +409,10 @@ impl Client {
             *request.url_mut() = url?;
             let again = request.try_clone().filter(|_| more > 0);
             let is_harmless = again.is_some() && request.method() == Method::GET;
+            // After the copy, which may go to another node.
+            if let Some(token) = self.token.as_ref().and_then(|it| it.header(request.url())) {
+                request.headers_mut().append(AUTHORIZATION, token);
+            }
             let patience = if is_harmless { self.silence } else { Duration::MAX };
             asked.push(self.http.execute(request).map(move |answer| (place, answer)));
             while let Ok(Some((from, answer))) = timeout(patience, asked.next()).await {

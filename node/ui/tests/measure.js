@@ -195,7 +195,7 @@ async function epochs(url) {
 async function cost(chromium) {
   if (!PROGRAMS) throw new Error("Name the folder of the programs: GEAR_PROGRAMS=target/release");
   const folder = mkdtempSync(join(tmpdir(), "gear-dashboard-"));
-  const { nodes, url } = await startNodes(folder, 1);
+  const { nodes, url } = await startNodes(folder, 1, { GEAR_NODE_INSECURE: "true" });
   try {
     const job = ["--readings", "1000000000", "--rate", String(RATE), "--out", join(folder, "out")];
     const submit = ["submit", "--executors", "1", `${PROGRAMS}/examples/late_events`, "--", ...job];

@@ -206,6 +206,8 @@ impl Site {
         command.env("PATH", std::env::join_paths(tools).expect("PATH is a list of folders"));
         // A node that is killed cannot remove its control groups.
         command.env("GEAR_NODE_CGROUPS", "off").env("LC_ALL", "C");
+        // The pages have networks of their own, in which their nodes have the same addresses.
+        command.env("XDG_STATE_HOME", self.path("state"));
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));
         let output = File::create(own.join("output")).expect("there is room");
         command.stdin(Stdio::null()).stdout(output.try_clone().expect("it is a file"));

@@ -38,6 +38,16 @@ fn answer(at: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     }
 }
 
+/// A node that reads what comes without TLS.
+fn insecure() -> Cluster {
+    let mut cluster = Cluster::new(NODE, 1);
+    cluster.add();
+    cluster.set_options(0, &["--insecure"]);
+    cluster.start_node(0);
+    cluster.wait_for("it is ready", |cluster| cluster.is_ready(0));
+    cluster
+}
+
 /// Sends a hello, and returns the refusal.
 fn greeted(at: SocketAddr, hello: &Hello) -> Refusal {
     let mut bytes = Vec::new();
@@ -123,7 +133,7 @@ fn rubbish_and_silence_on_every_port_are_turned_away_and_counted() {
 
 #[test]
 fn a_length_of_four_gigabytes_is_not_believed() {
-    let mut cluster = Cluster::start(NODE, 1, 1);
+    let mut cluster = insecure();
     let (listens, serves) = (cluster.listens(0), cluster.serves(0));
     let before = rest::metric(serves, TURNED_AWAY);
     let resident = rest::metric(serves, "process_resident_memory_bytes");
@@ -149,7 +159,7 @@ fn a_length_of_four_gigabytes_is_not_believed() {
 
 #[test]
 fn strangers_hear_why_they_are_refused() {
-    let mut cluster = Cluster::start(NODE, 1, 1);
+    let mut cluster = insecure();
     let (listens, serves) = (cluster.listens(0), cluster.serves(0));
     let before = rest::metric(serves, TURNED_AWAY);
     let sound = hello(&cluster);
@@ -225,18 +235,7 @@ fn secured_as(certificates: &Certificates, name: &str) -> Cluster {
 mod client {
     //! A peer that speaks TLS with whatever certificate it has.
 
-    use std::sync::Arc;
-
-    use rustls::pki_types::pem::PemObject as _;
-    use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-    use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-
     use super::*;
-
-    fn certificates(file: &Path) -> Vec<CertificateDer<'static>> {
-        let all = CertificateDer::pem_file_iter(file).expect("it is there");
-        all.map(|it| it.expect("it is a certificate")).collect()
-    }
 
     /// Sends a hello, and returns the answer.
     pub(crate) fn greet(
@@ -244,24 +243,10 @@ mod client {
         (authority, name): (&Path, &Path),
         hello: &Hello,
     ) -> std::io::Result<Vec<u8>> {
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates(authority) {
-            roots.add(certificate).expect("it is one");
-        }
-        let key = PrivateKeyDer::from_pem_file(name.with_extension("key")).expect("it is a key");
-        #[expect(deprecated, reason = "`ring` lacks post-quantum TLS, but builds soonest")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("they are known")
-            .with_root_certificates(roots)
-            .with_client_auth_cert(certificates(&name.with_extension("pem")), key)
-            .expect("they belong together");
-        let server = ServerName::try_from("gear-node").expect("it is a name");
-        let connection = ClientConnection::new(Arc::new(config), server).expect("it is sound");
         let stream = TcpStream::connect(at)?;
         stream.set_read_timeout(Some(PATIENCE))?;
-        let mut stream = StreamOwned::new(connection, stream);
+        let mut stream =
+            gear_tests::owner::tls_with(stream, authority, name).expect("they are there");
         let mut bytes = Vec::new();
         encode_entry(kind::HELLO, hello, &mut bytes).expect("a hello is short");
         stream.write_all(&bytes)?;

@@ -15,6 +15,7 @@ mod namespaces;
 mod new_masters;
 mod node_start;
 mod operations;
+mod other_users;
 mod processes;
 mod quarantine;
 mod released;

@@ -252,6 +252,7 @@ fn a_job_without_keys_says_that_its_node_has_kept_them() {
     let mut cluster = Cluster::new(NODE, 1);
     let home = cluster.path("home");
     cluster.set_variable("HOME", &home.to_string_lossy());
+    cluster.set_variable("XDG_STATE_HOME", &gear_tests::owner::state_home().to_string_lossy());
     cluster.set_variable("AWS_ACCESS_KEY_ID", "of-the-node");
     cluster.set_variable("AWS_EC2_METADATA_DISABLED", "true");
     cluster.set_variable("AWS_EC2_METADATA_SERVICE_ENDPOINT", &url);

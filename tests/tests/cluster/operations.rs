@@ -67,7 +67,8 @@ fn lasting(cluster: &Cluster) -> Vec<String> {
 /// Returns a page of a node.
 fn get(cluster: &Cluster, node: usize, path: &str) -> String {
     let mut stream = TcpStream::connect(cluster.serves(node)).expect("it serves");
-    write!(stream, "GET {path} HTTP/1.0\r\n\r\n").expect("it listens");
+    let token = gear_tests::owner::authorization(cluster.serves(node));
+    write!(stream, "GET {path} HTTP/1.0\r\n{token}\r\n").expect("it listens");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("it answers");
     answer

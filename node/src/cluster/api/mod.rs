@@ -22,7 +22,7 @@ use gear_core::host::process::Answer;
 use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
 
 use crate::cluster::metrics::Metrics;
-use crate::cluster::security::{Access, NodeToken, random};
+use crate::cluster::security::{Access, random};
 pub(crate) use crate::cluster::types::errors::{Code, Problem};
 pub(crate) use crate::cluster::types::{self, HOP_HEADER, REQUEST_TIME_MAX};
 use crate::runtime::advice::for_cluster;
@@ -291,10 +291,4 @@ fn word_for_cluster(app: &mut AppStatus) {
 fn precedence(app: &AppStatus) -> (bool, bool, AppId) {
     let runs = app.outcome.is_none();
     (runs, runs || app.term > AppTerm(0), app.app)
-}
-
-/// The token by which this node identifies itself to other nodes.
-#[must_use]
-pub(crate) fn node_token(key: Option<&crate::cluster::security::ClusterKey>) -> Option<NodeToken> {
-    key.map(NodeToken::of)
 }

@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::CliResult;
 use crate::cluster::client::{Client, Http, Token};
+use crate::cluster::security::LocalSecrets;
 use crate::cluster::security::tokens::read_secret;
 
 /// The address of the cluster, and the token.
@@ -22,7 +23,7 @@ pub struct Connection {
     pub cluster: String,
 
     /// File with your token; other users must not be able to read it. Or set GEAR_TOKEN to the
-    /// token itself
+    /// token itself. A node that you have started on 127.0.0.1 needs neither
     #[arg(long, env = "GEAR_TOKEN_FILE", value_name = "FILE")]
     pub token_file: Option<PathBuf>,
 
@@ -47,7 +48,8 @@ impl Connection {
             (None, Some(token)) => Some(token.clone()),
             (None, None) => std::env::var("GEAR_TOKEN").ok().filter(|it| !it.is_empty()),
         };
-        let token = token.map(|text| Token::new(&text));
+        let of_owner = || LocalSecrets::of_user().ok().map(Token::OfOwner);
+        let token = token.map(|text| Token::new(&text)).or_else(of_owner);
         Ok(Http::new(self.ca.as_deref())?.at(&self.cluster, token))
     }
 }

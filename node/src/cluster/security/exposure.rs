@@ -22,7 +22,7 @@ pub(crate) struct Listening {
 /// How open a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exposure {
-    /// Only this machine can reach it.
+    /// Only this machine can reach it, and the secrets of its owner close it to other users.
     Loopback,
     /// Other machines can reach it, but must authenticate.
     Secured,
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_needs_nothing() {
+    fn loopback_needs_no_option() {
         assert_eq!(listening(LOCAL, "[::1]:7480").exposure(), Ok(Exposure::Loopback));
         assert_eq!(Exposure::Loopback.warning(), None);
     }

@@ -2,12 +2,14 @@
 
 pub(crate) mod certificates;
 pub(crate) mod exposure;
+pub(crate) mod local;
 pub(crate) mod own;
 pub(crate) mod tls;
 pub(crate) mod tokens;
 
 pub(crate) use crate::runtime::quarantine::hex;
 pub(crate) use exposure::{Exposure, ExposureError, Listening};
+pub(crate) use local::{LocalSecrets, LocalSecretsError, OwnerToken};
 pub(crate) use own::{CertificateExpiry, OwnError};
 pub(crate) use tokens::{Access, ClusterKey, NodeToken, Principal, Role, TokenError, TokenFile};
 

@@ -207,7 +207,7 @@ impl TokenFile {
             );
             return Err(TokenError::BadName(what));
         }
-        let token = format!("{PREFIX}{}", hex(&random::<TOKEN_BYTES>()));
+        let token = new_token();
         tokens.push(StoredToken { name: name.into(), role, sha256: hex(&digest(&token)) });
         self.write(tokens)?;
         Ok(token)
@@ -258,6 +258,10 @@ pub(crate) fn write_secret(path: &Path, content: &[u8]) -> Result<(), TokenError
         .map_err(|error| TokenError::Unusable { path: path.into(), error })
 }
 
+pub(super) fn new_token() -> String {
+    format!("{PREFIX}{}", hex(&random::<TOKEN_BYTES>()))
+}
+
 fn digest(token: &str) -> [u8; 32] {
     Sha256::digest(token.as_bytes()).into()
 }
@@ -306,6 +310,13 @@ impl NodeToken {
         Self(format!("{PREFIX}node_{}", hex(&key.derive("gear rest between nodes 1"))))
     }
 
+    /// The token that the owner's other nodes send to a node without TLS. It follows from that
+    /// node's token of the owner, so it is of no use beyond that node's life.
+    #[must_use]
+    pub(crate) fn of_owner(token: &str) -> Self {
+        Self::of(&ClusterKey::new(token))
+    }
+
     /// The text that is sent in requests.
     #[must_use]
     pub(crate) fn secret(&self) -> &str {
@@ -331,6 +342,7 @@ struct ValidTokens {
 pub(crate) struct Access {
     file: Option<TokenFile>,
     node: Option<[u8; 32]>,
+    owner: Option<[u8; 32]>,
     /// If there are no tokens, requests without a token get the role admin.
     open: bool,
     known: RwLock<ValidTokens>,
@@ -338,8 +350,7 @@ pub(crate) struct Access {
 
 impl Access {
     /// Accepts the tokens of a file and that of the nodes. With `open`, and as long as the file has
-    /// no tokens, requests without a token get full access: either only this machine can connect,
-    /// or the operator gave `--insecure`.
+    /// no tokens, requests without a token get full access: the operator gave `--insecure`.
     ///
     /// # Errors
     /// If the file cannot be used.
@@ -355,9 +366,15 @@ impl Access {
             is_removed: false,
             problem: String::new(),
         });
-        let access = Self { file, node: node.map(|it| digest(&it.0)), open, known };
+        let access = Self { file, node: node.map(|it| digest(&it.0)), owner: None, open, known };
         access.read()?;
         Ok(access)
+    }
+
+    /// Also accepts the token of the user who has started the node.
+    #[must_use]
+    pub(crate) fn with_owner(self, token: Option<&str>) -> Self {
+        Self { owner: token.map(digest), ..self }
     }
 
     /// Gives everybody full access.
@@ -367,10 +384,10 @@ impl Access {
         Self::new(None, None, true).expect("there is no file")
     }
 
-    /// True if there are tokens for users.
+    /// True if requests need no token.
     #[must_use]
-    pub(crate) fn has_tokens(&self) -> bool {
-        !self.known.read().unwrap_or_else(PoisonError::into_inner).tokens.is_empty()
+    pub(crate) fn is_open(&self) -> bool {
+        self.principal(None).is_some()
     }
 
     fn changed(&self) -> Option<SystemTime> {
@@ -444,6 +461,9 @@ impl Access {
             if bool::from(kept.ct_eq(&digest)) {
                 found = Some(principal.clone());
             }
+        }
+        if self.owner.is_some_and(|owner| bool::from(owner.ct_eq(&digest))) {
+            found = Some(Principal { name: "the owner".into(), role: Role::Admin });
         }
         if self.node.is_some_and(|node| bool::from(node.ct_eq(&digest))) {
             found = Some(Principal { name: "a node".into(), role: Role::Node });

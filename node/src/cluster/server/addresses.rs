@@ -1,13 +1,49 @@
 //! The addresses that a node tells others, and a warning if other machines cannot use them.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use gear_core::control::Address;
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use super::config::Config;
+use crate::cluster::security::OwnerToken;
+use crate::runtime::print;
+
+/// Tells the person who has started the node where it is.
+pub(super) fn show(
+    listen: &Address,
+    rest: SocketAddr,
+    has_tls: bool,
+    owner: Option<&OwnerToken>,
+    folder: &Path,
+) {
+    let scheme = if has_tls { "https" } else { "http" };
+    let (dashboard, folder) = (reached_at(rest, listen), folder.display());
+    let shown = owner.filter(|_| close_stdout());
+    let sign_in = shown.map(|it| format!("#token={}", it.secret())).unwrap_or_default();
+    let file = owner.map(|it| format!("token file  {}\n", it.path().display())).unwrap_or_default();
+    // A node runs whether or not anything reads its output.
+    let _ = print::show(format_args!(
+        "the node listens at {listen}\nREST        {scheme}://{rest}\ndashboard   \
+         {scheme}://{dashboard}/{sign_in}\ndata folder {folder}\n{file}"
+    ));
+}
+
+/// Closes a file that standard output goes to, as in `>node.log`, to other users. False if they can
+/// still read that, as they can read the journal of systemd.
+fn close_stdout() -> bool {
+    let stdout = std::io::stdout();
+    let Ok(found) = fstat(&stdout) else { return false };
+    match FileType::from_raw_mode(found.st_mode) {
+        FileType::RegularFile => fchmod(&stdout, Mode::RUSR | Mode::WUSR).is_ok(),
+        FileType::Socket => std::env::var_os("JOURNAL_STREAM").is_none(),
+        _ => true,
+    }
+}
 
 /// Time limit for the name of another node. The start of this node waits for it.
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);

@@ -25,8 +25,6 @@ mod vote;
 mod watcher;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::path::Path;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -64,7 +62,7 @@ use crate::cluster::binaries::Binaries;
 use crate::cluster::disk::{DiskError, NodeDisk};
 use crate::cluster::gossip::{Gossip, GossipError, LOOK, LocalNode, NodeInfo};
 use crate::cluster::logs;
-use crate::cluster::security::own::KnownExpiry;
+use crate::cluster::security::{Access, LocalSecrets};
 use crate::cluster::supervisor::FoundStore;
 use crate::cluster::supervisor::cgroups::{self, CgroupError, Cgroups};
 use crate::cluster::supervisor::{ChildConfig, ChildTable};
@@ -201,12 +199,13 @@ async fn run_node(
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let identity = stored.identity();
-    let secured = Secured::new(&config, &stored.folder.secrets())?;
-    let peers = peers(&secured)?;
+    let secured = Secured::new(&config, &stored.folder.secrets(), LocalSecrets::of_user)?;
+    let peers = secured.peers()?;
     let transport = transport_config(&config, &secured);
     let control = Control::listen(config.listen, config.ports_of_jobs(), transport)?;
     let listen = control.address().clone();
     let http = crate::cluster::api::listen(config.http)?;
+    let (access, owner) = secured.access(http.local_addr()?)?;
     let mut watching = JoinSet::new();
     let probe_port = control.probe_port().clone();
     let me = LocalNode {
@@ -244,8 +243,9 @@ async fn run_node(
         known.set(ends);
     }
     let files = secured.files.clone();
-    let served = serve_rest(&cluster, secured, peers, http, known.clone())?;
-    show_addresses(&listen, served.address(), files.is_some(), stored.folder.root());
+    let served = serve_rest(&cluster, &secured, access, peers, http)?;
+    let (folder, owner) = (stored.folder.root(), owner.as_ref());
+    addresses::show(&listen, served.address(), files.is_some(), owner, folder);
     if let Some(files) = files {
         let (at, gossip) = (reached_at(served.address(), &listen), gossip.clone());
         watching.spawn(certificates::watch(files, at, known, gossip, served.certificate()));
@@ -289,17 +289,6 @@ async fn run_node(
     outcome
 }
 
-/// Tells the person who has started the node where it is.
-fn show_addresses(listen: &Address, rest: SocketAddr, has_tls: bool, folder: &Path) {
-    let scheme = if has_tls { "https" } else { "http" };
-    let (dashboard, folder) = (reached_at(rest, listen), folder.display());
-    // A node runs whether or not anything reads its output.
-    let _ = print::show(format_args!(
-        "the node listens at {listen}\nREST        {scheme}://{rest}\ndashboard   \
-         {scheme}://{dashboard}/\ndata folder {folder}\n"
-    ));
-}
-
 /// Begins to gossip with other nodes, and opens the checkpoint store. This takes long if another
 /// machine, a name server or the store does not answer.
 async fn connect(
@@ -320,20 +309,13 @@ async fn connect(
 }
 
 fn transport_config(config: &Config, secured: &Secured) -> TransportConfig {
-    let certificates = secured.files.as_ref().map(|files| Certificates {
+    let certificates = secured.transport.as_ref().map(|files| Certificates {
         authority: files.authority.clone(),
         certificate: files.certificate.clone(),
         key: files.key.clone(),
     });
     let (transport, advertise) = (config.transport.name().into(), config.advertise.clone());
     TransportConfig { transport, advertise, certificates }
-}
-
-/// The connections to the REST API of other nodes.
-fn peers(secured: &Secured) -> Result<Peers, SecurityError> {
-    let token = crate::cluster::api::node_token(secured.key.as_ref());
-    let authority = secured.files.as_ref().map(|files| files.authority.as_path());
-    Ok(Peers::new(token, authority)?)
 }
 
 /// The addresses of other nodes that this one knows at its start: of `--join`, and of the voters.
@@ -370,12 +352,12 @@ fn ended(reason: Result<String, tokio::sync::oneshot::error::RecvError>) -> Star
 /// Starts the REST API. Until the cluster is formed, it answers what the node is waiting for.
 fn serve_rest(
     cluster: &Cluster,
-    secured: Secured,
+    secured: &Secured,
+    access: Access,
     peers: Peers,
     listener: std::net::TcpListener,
-    ends: KnownExpiry,
 ) -> Result<RestServer, StartError> {
-    let Secured { exposure, access, files, .. } = secured;
+    let (Secured { exposure, files, .. }, ends) = (secured, cluster.expiry().clone());
     let (me, nodes) = (cluster.node(), cluster.clone());
     let others = move || nodes.nodes().into_iter().filter(|it| it.node != me).collect();
     cluster.binaries().set_source(Arc::new(PeerBinaries::new(peers.clone(), others)));

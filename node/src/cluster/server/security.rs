@@ -8,11 +8,13 @@ use clap::Args;
 use serde::Deserialize;
 
 use super::config::Config;
+use crate::cluster::api::Peers;
+use crate::cluster::client::Token;
 use crate::cluster::security::tls::{self, TlsError};
 use crate::cluster::security::tokens::read_secret;
 use crate::cluster::security::{
-    Access, CertificateExpiry, ClusterKey, Exposure, ExposureError, Listening, NodeToken, OwnError,
-    TokenError, TokenFile, own, unhex,
+    Access, CertificateExpiry, ClusterKey, Exposure, ExposureError, Listening, LocalSecrets,
+    LocalSecretsError, NodeToken, OwnError, OwnerToken, TokenError, TokenFile, own, unhex,
 };
 
 /// Minimum length of a cluster key in bytes, which makes guessing it impossible.
@@ -112,6 +114,9 @@ pub(super) enum SecurityError {
     /// A secret's file cannot be used.
     #[error(transparent)]
     Token(#[from] TokenError),
+    /// The secrets of the user cannot be made.
+    #[error(transparent)]
+    Local(#[from] LocalSecretsError),
 }
 
 /// The security configuration of a node.
@@ -119,15 +124,25 @@ pub(super) enum SecurityError {
 pub(super) struct Secured {
     pub(super) exposure: Exposure,
     pub(super) key: Option<ClusterKey>,
-    pub(super) access: Access,
+    tokens: TokenFile,
+    /// The certificate of the options, with which REST is served.
     pub(super) files: Option<tls::Files>,
+    /// The certificate for the ports of nodes and jobs: that one, or else the owner's.
+    pub(super) transport: Option<tls::Files>,
+    /// The secrets of the owner, if the node needs some.
+    local: Option<LocalSecrets>,
     /// When the certificates expire, if there are any.
     pub(super) ends: Option<CertificateExpiry>,
 }
 
 impl Secured {
     /// Derives the configuration from a node's options and from the secrets in its data folder.
-    pub(super) fn new(config: &Config, secrets: &Path) -> Result<Self, SecurityError> {
+    /// What these lack on `127.0.0.1` comes from those of the `user`.
+    pub(super) fn new(
+        config: &Config,
+        secrets: &Path,
+        user: impl FnOnce() -> Result<LocalSecrets, LocalSecretsError>,
+    ) -> Result<Self, SecurityError> {
         let options = &config.security;
         let (listen, http) = (config.listen, config.http);
         if http.ip().is_loopback() && !listen.ip().is_loopback() {
@@ -145,9 +160,8 @@ impl Secured {
             None => None,
         };
         let tokens = options.tokens.clone().unwrap_or_else(|| secrets.join("tokens.json"));
-        let node = key.as_ref().map(NodeToken::of);
-        let has = |open| Access::new(Some(TokenFile::at(&tokens)), node.as_ref(), open);
-        let tokens_known = has(false)?.has_tokens();
+        let tokens = TokenFile::at(tokens);
+        let tokens_known = !tokens.list()?.is_empty();
         let exposure = Listening {
             nodes: config.listen,
             http: config.http,
@@ -160,7 +174,47 @@ impl Secured {
         if exposure == Exposure::Secured && !config.listen.ip().is_loopback() && key.is_none() {
             return Err(SecurityError::NoKey);
         }
-        Ok(Self { exposure, key, access: has(exposure != Exposure::Secured)?, files, ends })
+        let is_local = match exposure {
+            Exposure::Loopback => true,
+            Exposure::Secured => key.is_none(),
+            Exposure::Insecure => false,
+        };
+        let local = is_local.then(user).transpose()?;
+        let (own_files, own_key) = local.as_ref().map(LocalSecrets::for_nodes).transpose()?.unzip();
+        let key = key.or(own_key.as_deref().map(cluster_key).transpose()?);
+        let transport = files.clone().or(own_files);
+        Ok(Self { exposure, key, tokens, files, transport, local, ends })
+    }
+
+    /// The secrets of the owner, if nodes call each other's REST with them, and without TLS.
+    fn without_tls(&self) -> Option<&LocalSecrets> {
+        self.local.as_ref().filter(|_| self.files.is_none())
+    }
+
+    /// The connections to the REST API of other nodes.
+    pub(super) fn peers(&self) -> Result<Peers, SecurityError> {
+        let token = match self.without_tls() {
+            Some(local) => Some(Token::OfLocalNode(local.clone())),
+            None => self.key.as_ref().map(|key| NodeToken::of(key).into()),
+        };
+        Ok(Peers::new(token, self.files.as_ref().map(|files| files.authority.as_path()))?)
+    }
+
+    /// Who may use the REST API of the node, which holds the port of `rest`.
+    pub(super) fn access(
+        &self,
+        rest: SocketAddr,
+    ) -> Result<(Access, Option<OwnerToken>), SecurityError> {
+        let local = self.local.as_ref().filter(|_| self.exposure == Exposure::Loopback);
+        let owner = local.map(|local| local.publish_token(rest)).transpose()?;
+        let secret = owner.as_ref().map(OwnerToken::secret);
+        let node = match self.without_tls() {
+            Some(_) => secret.map(NodeToken::of_owner),
+            None => self.key.as_ref().map(NodeToken::of),
+        };
+        let is_open = self.exposure == Exposure::Insecure;
+        let access = Access::new(Some(self.tokens.clone()), node.as_ref(), is_open)?;
+        Ok((access.with_owner(secret), owner))
     }
 
     /// The key for gossip; none without a cluster key.
@@ -188,20 +242,22 @@ mod tests {
     }
 
     fn secured(config: &Config, place: &TempDir) -> Result<Secured, SecurityError> {
-        Secured::new(config, place.path())
+        Secured::new(config, place.path(), || Ok(LocalSecrets::at(place.path().join("user"))))
     }
 
     #[test]
-    fn loopback_is_open_until_there_are_tokens() {
+    fn loopback_is_closed_to_all_but_its_owner() {
         let place = TempDir::new().expect("there is a folder");
         let config = config(StartOptions::default());
-        let open = secured(&config, &place).expect("nothing is needed");
-        assert_eq!(open.exposure, Exposure::Loopback);
-        assert_eq!(open.access.principal(None).map(|it| it.role), Some(Role::Admin));
-        let tokens = TokenFile::at(place.path().join("tokens.json"));
-        tokens.create("anna", Role::Viewer).expect("it is made");
-        let closed = secured(&config, &place).expect("they can be read");
-        assert_eq!(closed.access.principal(None), None);
+        let secured = secured(&config, &place).expect("nothing is needed");
+        assert!(secured.transport.is_some() && secured.files.is_none());
+        let (access, owner) = secured.access(config.http).expect("the token is stored");
+        let role = |token: Option<&str>| access.principal(token).map(|it| it.role);
+        let owner = owner.expect("there is a token");
+        assert_eq!((role(None), role(Some(owner.secret()))), (None, Some(Role::Admin)));
+        assert_eq!(role(Some(NodeToken::of_owner(owner.secret()).secret())), Some(Role::Node));
+        let lasting = NodeToken::of(secured.key.as_ref().expect("it has the owner's key"));
+        assert_eq!(role(Some(lasting.secret())), None, "no node sends that without TLS");
     }
 
     #[test]
@@ -223,11 +279,11 @@ mod tests {
     fn a_key_is_read_from_the_secrets_and_seals_gossip() {
         let place = TempDir::new().expect("there is a folder");
         let config = config(StartOptions::default());
-        assert_eq!(secured(&config, &place).expect("it needs none").gossip_key(), None);
+        let of_owner = secured(&config, &place).expect("it needs none").gossip_key();
         let path = place.path().join("cluster.key");
         write_secret(&path, "ab".repeat(32).as_bytes()).expect("it is ours");
         let one = secured(&config, &place).expect("it is a key").gossip_key();
-        assert!(one.is_some());
+        assert!(one.is_some() && of_owner.is_some() && one != of_owner);
         write_secret(&path, "cd".repeat(32).as_bytes()).expect("it is ours");
         assert_ne!(secured(&config, &place).expect("it is a key").gossip_key(), one);
         for damage in ["", "abcd", "no key"] {

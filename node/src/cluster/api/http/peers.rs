@@ -13,7 +13,6 @@ use serde::de::DeserializeOwned;
 use super::extract::Forwarded;
 use crate::cluster::api::{Backend, KnownNode};
 use crate::cluster::client::{Client, ClientError, Http, Token};
-use crate::cluster::security::NodeToken;
 use crate::cluster::security::tls::TlsError;
 use crate::cluster::types::errors::{Code, Problem};
 
@@ -27,7 +26,7 @@ const ALL_NODES_TIMES: u32 = 4;
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
     trusted: Arc<Mutex<Trusted>>,
-    token: Option<NodeToken>,
+    token: Option<Token>,
 }
 
 /// The connections to nodes whose certificates an authority has signed. The file of the authority
@@ -48,10 +47,7 @@ impl Peers {
     ///
     /// # Errors
     /// If the authority's certificate cannot be used.
-    pub(crate) fn new(
-        token: Option<NodeToken>,
-        authority: Option<&Path>,
-    ) -> Result<Self, TlsError> {
+    pub(crate) fn new(token: Option<Token>, authority: Option<&Path>) -> Result<Self, TlsError> {
         // The stamp is taken first, so that a change in the meantime is noticed at the next check.
         let stamp = authority.and_then(stamp);
         let (http, looked) = (Http::new(authority)?, Some(Instant::now()));
@@ -89,8 +85,7 @@ impl Peers {
     }
 
     pub(crate) fn client(&self, at: &str) -> Client {
-        let token = self.token.as_ref().map(|it| Token::new(it.secret()));
-        self.http().at(at, token).hopping()
+        self.http().at(at, self.token.clone()).hopping()
     }
 
     /// A client of a server that is not a node. It sends no token.

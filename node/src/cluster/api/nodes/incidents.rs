@@ -148,7 +148,7 @@ impl Answered {
 
 /// True if another node has forwarded the request. A user with a token can set the header, too.
 fn is_forwarded(api: &Api, request: &Request) -> bool {
-    let by_node = |it: &Principal| it.role == security::Role::Node || !api.access().has_tokens();
+    let by_node = |it: &Principal| it.role == security::Role::Node || api.access().is_open();
     request.headers().contains_key(HOP_HEADER)
         && request.extensions().get::<Principal>().is_some_and(by_node)
 }

@@ -420,7 +420,7 @@ impl Backend for Double {
 
 /// The REST API of a simulated node.
 pub(crate) fn api(double: &Arc<Double>, access: Access, token: Option<NodeToken>) -> Api {
-    let peers = Peers::new(token, None).expect("no file is read");
+    let peers = Peers::new(token.map(Into::into), None).expect("no file is read");
     Api::new(double.clone(), access, peers)
 }
 
