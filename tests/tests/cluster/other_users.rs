@@ -1,12 +1,12 @@
 //! A node with its defaults is closed to the other users of its machine.
 
 use std::fs::{self, Permissions};
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use gear_core::control::{Peer, ProcessState};
@@ -72,6 +72,21 @@ fn each_port_needs_a_secret_and_the_printed_address_has_one() {
     assert_eq!(status("/api/v1/apps/1/logs", &header).expect("it answers").0, 200);
     let by_name = format!("localhost:{}", cluster.serves(0).port());
     let _ = Room::new(NODE).run(&["apps", "--cluster", &by_name]).ok();
+}
+
+#[test]
+fn the_token_is_not_printed_into_a_pipe() {
+    let room = Room::new(NODE);
+    let [listen, http] = [free_address(), free_address()].map(|it| it.to_string());
+    let mut start = Command::new(NODE);
+    start.args(["start", "--cgroups", "off", "--listen", &listen, "--http", &http]);
+    start.current_dir(room.path("")).stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut node = start.spawn().expect("it starts");
+    let printed = BufReader::new(node.stdout.take().expect("it is piped")).lines();
+    let lines: Vec<String> = printed.take(5).map_while(Result::ok).collect();
+    node.kill().and_then(|()| node.wait()).expect("it ends");
+    assert_eq!(lines[2], format!("dashboard   http://{http}/"));
+    assert!(lines[4].starts_with("token file") && lines[4].ends_with(&http), "{lines:?}");
 }
 
 #[test]

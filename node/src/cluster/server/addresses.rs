@@ -1,5 +1,6 @@
 //! The addresses that a node tells others, and a warning if other machines cannot use them.
 
+use std::io::IsTerminal as _;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -33,16 +34,12 @@ pub(super) fn show(
     ));
 }
 
-/// Closes a file that standard output goes to, as in `>node.log`, to other users. False if they can
-/// still read that, as they can read the journal of systemd.
+/// Closes a file that standard output goes to, as in `>node.log`, to other users. False if they may
+/// still read what is printed: a pipe or a socket can lead to any log.
 fn close_stdout() -> bool {
     let stdout = std::io::stdout();
-    let Ok(found) = fstat(&stdout) else { return false };
-    match FileType::from_raw_mode(found.st_mode) {
-        FileType::RegularFile => fchmod(&stdout, Mode::RUSR | Mode::WUSR).is_ok(),
-        FileType::Socket => std::env::var_os("JOURNAL_STREAM").is_none(),
-        _ => true,
-    }
+    let is_file = fstat(&stdout).is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_file());
+    stdout.is_terminal() || is_file && fchmod(&stdout, Mode::RUSR | Mode::WUSR).is_ok()
 }
 
 /// Time limit for the name of another node. The start of this node waits for it.

@@ -202,7 +202,7 @@ fn is_given(value: &str) -> bool {
 }
 
 /// The text of `Debug` with a digest in place of each string and character, because any option may
-/// be a password. A digest is too short to tell which string it stands for.
+/// be a password. A digest hides it from a reader, and not from one who tries guesses.
 fn masked(text: &str) -> String {
     let (mut all, mut chars) = (String::new(), text.chars());
     while let Some(next) = chars.next() {
