@@ -81,11 +81,13 @@ pub(crate) struct Mark {
     /// Counts the commits of a mirror's batch in one table. A table gets only some batches, so the
     /// stamp of the link and this number are then the mark.
     pub(crate) part: Option<u32>,
+    /// The name of its job, by which a later start without state knows the rows.
+    pub(crate) job: Option<String>,
 }
 
 impl Mark {
     pub(crate) const fn new(writer: String, batch: u64, link: Option<BatchLink>) -> Self {
-        Self { writer, batch, link, part: None }
+        Self { writer, batch, link, part: None, job: None }
     }
 
     /// Such a commit repairs a table, so it must not depend on the table's files.
@@ -98,6 +100,11 @@ impl Mark {
 
     fn property(&self) -> String {
         format!("{}{}", Self::PREFIX, self.writer)
+    }
+
+    /// The name of the property that says that a job has written to a table.
+    pub(crate) fn of_job(job: &str) -> String {
+        format!("{}job.{job}", Self::PREFIX)
     }
 
     /// True if the table has a batch of any job.
@@ -131,6 +138,7 @@ impl Mark {
             None => (self.property(), self.batch.to_string()),
         }]);
         properties.extend(self.link.map(|link| lineage::property(link, *id, *sequence)));
+        properties.extend(self.job.as_ref().map(|job| (Self::of_job(job), "written".into())));
         let mut updates = vec![json!({"action": "set-properties", "updates": properties})];
         let is_replaced = self.replacement().is_some() && !table.branches.writes_replacement;
         // An earlier mirror would go on writing the branch, so it loses the table at once.

@@ -168,6 +168,7 @@ impl Catalog {
             partitions: Vec::new(),
             key: Vec::new(),
             history: None,
+            clears_other_columns: false,
         }
     }
 }
@@ -184,6 +185,7 @@ pub struct Table {
     partitions: Vec<(String, String)>,
     key: Vec<String>,
     history: Option<Duration>,
+    clears_other_columns: bool,
 }
 
 impl Table {
@@ -289,12 +291,19 @@ impl Table {
         self
     }
 
+    /// Lets [`Self::upsert`] and [`Self::apply`] set the columns to null for which the job's type
+    /// has no field. Without this, such a column stops the job.
+    #[must_use]
+    pub const fn clear_other_columns(mut self) -> Self {
+        self.clears_other_columns = true;
+        self
+    }
+
     /// A sink that keeps the last record of each [key](Self::key). It has one task, commits as
     /// [`Self::append`] does, and compacts the table.
     ///
-    /// A record replaces the whole row, so a column without a field becomes null. If a value does
-    /// not fit its column, the record is quarantined, and the row of its key is deleted. A replay
-    /// from the quarantine that succeeds replaces a newer row too.
+    /// A record replaces the whole row, so each column needs a field. If a value does not fit its
+    /// column, the record is quarantined, and the row of its key is deleted.
     #[must_use]
     pub fn upsert<T: Record>(self) -> KitSink<UpsertWriter<T>>
     where
@@ -311,7 +320,8 @@ impl Table {
     where
         for<'a> T::View<'a>: Serialize + Deserialize<'a>,
     {
-        let target = Target::new(self, Typed::written::<T>());
+        let mut target = Target::new(self, Typed::written::<T>());
+        target.is_exact_copy = true;
         let writer = UpsertWriter::<Change<T>>::new(target, |plans, change, out| {
             plans.put(change.before(), change.after(), out)
         });

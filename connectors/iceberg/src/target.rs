@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use gear_connectors::internal::avro::Typed;
-use gear_connectors::internal::{LineagePoint, REPAIR, dropped_columns, http};
+use gear_connectors::internal::{LineagePoint, dropped_columns, http};
 use gear_connectors::kit::{Batch, Failure, Known};
 
 use super::catalog::Session;
@@ -47,6 +47,8 @@ pub(crate) struct Target {
     pub(crate) table: Table,
     /// A type without a schema stops the job at its start.
     pub(crate) typed: Result<Typed, String>,
+    /// It gets deletes too, so no row may be there that the job has not written.
+    pub(crate) is_exact_copy: bool,
     memory: Mutex<Memory>,
 }
 
@@ -60,8 +62,6 @@ struct Memory {
     garbage: Garbage,
     /// When an expiry has begun, unless it has left work for the next one.
     expired: Option<Instant>,
-    /// The columns without a field of which the user knows.
-    omitted: Vec<String>,
 }
 
 impl Target {
@@ -70,7 +70,7 @@ impl Target {
             table.columns.iter().try_for_each(|(it, kind)| typed.declare(it, kind))?;
             Ok(typed)
         });
-        Self { table, typed, memory: Mutex::default() }
+        Self { table, typed, is_exact_copy: false, memory: Mutex::default() }
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
@@ -126,16 +126,20 @@ impl Target {
         if !known.replaces_rows {
             listing.update(&table.storage, &super::commit::manifests(&table).await?).await?;
         }
-        self.warn_of_omitted_columns(&files);
-        let (memory, name) = (&mut *self.memory(), &self.table.name);
-        if uuid.is_none() && listing.has_rows() {
-            memory.warnings.push(format!(
-                "the table `{name}` has rows from before this job, and keeps those whose keys the \
-                 job does not get; for an exact copy, {REPAIR}"
-            ));
-        }
-        memory.listing = listing;
+        self.check_omitted_columns(&files)?;
+        self.memory().listing = listing;
         Ok(Some(table.table_uuid))
+    }
+
+    /// See `Writer::has_earlier_rows`.
+    pub(crate) async fn has_earlier_rows(&self, job: &str) -> Result<bool, Failure> {
+        let table = Session::open(&self.table, true).await?.load(None).await?;
+        if !self.is_exact_copy && !table.properties.contains_key(&Mark::of_job(job)) {
+            return Ok(false);
+        }
+        let manifests = super::commit::manifests(&table).await?;
+        let mut of_data = manifests.iter().filter(|it| it.content == 0);
+        Ok(of_data.any(|it| it.added_files_count + it.existing_files_count > 0))
     }
 
     pub(crate) async fn probe(&self, table: &Metadata) -> Result<(), Failure> {
@@ -168,22 +172,21 @@ impl Target {
         Ok(last.stamp)
     }
 
-    /// Warns again whenever the owner of the table adds such a column.
-    fn warn_of_omitted_columns(&self, files: &Files) {
-        let memory = &mut *self.memory();
-        if files.omitted.iter().any(|it| !memory.omitted.contains(it)) {
-            memory.warnings.push(format!(
-                "each update of the table `{}` sets `{}` to null, because it replaces the whole \
-                 row; give the job's type a field for each column",
-                self.table.name,
-                files.omitted.join("`, `")
-            ));
+    /// An upsert replaces whole rows, so it would erase what others have put into further columns.
+    fn check_omitted_columns(&self, files: &Files) -> Result<(), Failure> {
+        if files.omitted.is_empty() || self.table.clears_other_columns {
+            return Ok(());
         }
-        memory.omitted.clone_from(&files.omitted);
+        Err(Failure::stop(format_args!(
+            "each update would set `{}` to null, because it replaces the whole row; give the job's \
+             type a field for each column, or give the table `.clear_other_columns()`",
+            files.omitted.join("`, `")
+        )))
     }
 
     pub(crate) async fn deliver(&self, batch: &Batch<'_>) -> Result<(), Failure> {
-        let mark = Mark::new(batch.writer(), batch.number(), batch.link());
+        let job = Some(batch.job().to_owned());
+        let mark = Mark { job, ..Mark::new(batch.writer(), batch.number(), batch.link()) };
         let session = Session::open(&self.table, true).await?;
         let (layout, staged) = (batch.layout(), batch.bytes());
         let sealed = Sealed { mark: &mark, uuid: batch.output_id(), layout, staged };
@@ -221,7 +224,7 @@ impl Target {
             key => {
                 // A batch of an earlier version may lack a field that the job has now.
                 if encoded == self.layout() {
-                    self.warn_of_omitted_columns(files);
+                    self.check_omitted_columns(files)?;
                 }
                 self.upsert(&view, &delivery, key).await?;
             }

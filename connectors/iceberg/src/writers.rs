@@ -34,6 +34,10 @@ macro_rules! delegate_to_target {
             self.target.verify(delivered).await
         }
 
+        async fn has_earlier_rows(&self, job: &str) -> Result<bool, Failure> {
+            self.target.has_earlier_rows(job).await
+        }
+
         async fn maintain(&self) {
             self.target.maintain().await;
         }

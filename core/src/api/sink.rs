@@ -75,6 +75,14 @@ pub trait SinkConnector: Send + Sync + 'static {
         false
     }
 
+    /// Called before `--fresh` removes anything. It may block. The error says why this task would
+    /// refuse its server's place without state.
+    #[doc(hidden)]
+    fn check_start_over(&self, task: &SinkTask) -> Result<(), String> {
+        let _ = task;
+        Ok(())
+    }
+
     /// With how many lines each of its files begins that are not records.
     #[doc(hidden)]
     fn header_lines(&self) -> usize {
@@ -393,6 +401,7 @@ pub struct IoQueue {
     stops: bool,
     is_backlog: bool,
     pub(crate) is_replaying: bool,
+    may_write_again: bool,
     memory: Option<usize>,
 }
 
@@ -552,6 +561,20 @@ impl IoQueue {
         self.is_backlog = is_backlog;
     }
 
+    /// True if the job has `--write-again` or `--fall-back`. Otherwise a sink should fail if its
+    /// place has output of the job that the restored state does not know.
+    #[must_use]
+    pub const fn may_write_again(&self) -> bool {
+        self.may_write_again
+    }
+
+    /// Sets what [`Self::may_write_again`] returns.
+    #[must_use]
+    pub const fn writing_again(mut self, is_allowed: bool) -> Self {
+        self.may_write_again = is_allowed;
+        self
+    }
+
     /// True if the current record comes from the quarantine, so that later ones have passed it.
     #[must_use]
     pub const fn is_replaying(&self) -> bool {
@@ -576,7 +599,8 @@ impl IoQueue {
     }
 
     /// The last epoch whose barrier the task has passed, or from which it was restored.
-    pub(crate) const fn passed(&self) -> Epoch {
+    #[must_use]
+    pub const fn passed(&self) -> Epoch {
         self.passed
     }
 

@@ -302,6 +302,8 @@ impl<F: Faults> AppMaster<F> {
         // An app that has finished stays finished, even if its job has changed.
         let has_finished = record.is_some_and(|record| record.finished);
         tasks.iter_mut().for_each(|task| task.finished |= has_finished);
+        let may_write_again = self.plan.write_again || self.plan.fall_back;
+        tasks.iter_mut().for_each(|task| task.may_write_again = may_write_again);
         self.order.mark_tasks::<F>(&self.plan, &mut tasks);
         Ok(tasks)
     }

@@ -54,6 +54,8 @@ pub struct AppPlan {
     /// True if the user accepts to continue from the epoch before a damaged record, although output
     /// may be repeated.
     pub fall_back: bool,
+    /// True if the user accepts that sinks meet output which the state does not know.
+    pub write_again: bool,
     /// True if the user accepts results that lack late records, which stay in the quarantine.
     pub keep_late: bool,
     /// The same for the records that the job refuses.
@@ -196,6 +198,7 @@ impl AppPlan {
             guarantee: Guarantee::default(),
             drop_state: false,
             fall_back: false,
+            write_again: false,
             keep_late: false,
             keep_refused: false,
             in_any_order: false,

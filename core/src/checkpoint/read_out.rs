@@ -135,6 +135,7 @@ mod tests {
         let deployment = |task| TaskDeployment {
             task,
             in_any_order: false,
+            may_write_again: false,
             finished: false,
             partitions: vec![],
             restore: vec![vec![]],

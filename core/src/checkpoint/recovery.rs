@@ -51,7 +51,7 @@ pub enum RecoveryError {
     #[error(
         "the saved state holds the operator `{uid}`, which the job no longer has: give an operator \
          that name again, or continue without its state with `--drop-state`, or start over with \
-         `--fresh`"
+         `--fresh`. A source under a new name reads its input again"
     )]
     MissingProcessor {
         /// The operator's name.
@@ -219,6 +219,7 @@ fn own_part(
     Some(TaskDeployment {
         task,
         in_any_order: false,
+        may_write_again: false,
         finished: own.finished,
         partitions: own.partitions.clone(),
         restore: [own.chain.clone()].into_iter().filter(|chain| !chain.is_empty()).collect(),
@@ -298,6 +299,7 @@ fn deploy_processor(
     let new = |(index, partitions)| TaskDeployment {
         task: TaskId { processor: processor.id, index },
         in_any_order: false,
+        may_write_again: false,
         // A partition that has appeared since then has to be read.
         finished: (had_finished || keeps && old[index as usize].finished) && !discovered,
         partitions,

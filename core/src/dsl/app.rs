@@ -328,6 +328,14 @@ pub trait SinkAdmin: Send + Sync {
     /// As there.
     fn check(&self, name: &str, files: &mut dyn Files) -> Result<bool, String>;
 
+    /// Makes sure that a job could write to the sink's server after it has removed its state.
+    ///
+    /// # Errors
+    /// The message for the user.
+    fn check_start_over(&self, _job: &str, _name: &str) -> Result<(), String> {
+        Ok(())
+    }
+
     /// See [`SinkConnector::clean_up`].
     fn clean_up(&self) {}
 
@@ -388,6 +396,10 @@ impl<S: SinkConnector> SinkAdmin for S {
 
     fn clean_up(&self) {
         SinkConnector::clean_up(self);
+    }
+
+    fn check_start_over(&self, job: &str, name: &str) -> Result<(), String> {
+        SinkConnector::check_start_over(self, &SinkTask { app: job.into(), ..only_task(name) })
     }
 
     fn check(&self, name: &str, files: &mut dyn Files) -> Result<bool, String> {

@@ -202,6 +202,7 @@ mod tests {
         let new = |index| TaskDeployment {
             task: TaskId { processor: ProcessorId(0), index },
             in_any_order: false,
+            may_write_again: false,
             finished: false,
             partitions: Vec::new(),
             restore: Vec::new(),

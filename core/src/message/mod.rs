@@ -541,6 +541,8 @@ pub struct TaskDeployment {
     pub quarantined: u64,
     /// True if each partition of a source holds the watermark back until it has been read.
     pub in_any_order: bool,
+    /// See [`IoQueue::may_write_again`](crate::api::sink::IoQueue::may_write_again).
+    pub may_write_again: bool,
 }
 
 /// The part of an epoch's record that belongs to one task.

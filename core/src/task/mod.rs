@@ -207,7 +207,8 @@ impl<F: Faults> Task<F> {
             alignment: BarrierAlignment::new(channels, parts.options.align),
             work: None,
             clock: InputClock::new(channels),
-            io: IoQueue::new(Token(parts.tokens), output, epoch),
+            io: IoQueue::new(Token(parts.tokens), output, epoch)
+                .writing_again(deployment.may_write_again),
             objects: ObjectCalls::new("output"),
             phase: RunState::Restoring(RestoreReads::new(deployment.restore)),
             assignment: Assignment {

@@ -271,6 +271,7 @@ fn new(task: TaskId) -> TaskDeployment {
     TaskDeployment {
         task,
         in_any_order: false,
+        may_write_again: false,
         finished: false,
         partitions: Vec::new(),
         restore: Vec::new(),

@@ -282,6 +282,7 @@ impl Plane {
         let deployment = TaskDeployment {
             task: TaskId { processor, index },
             in_any_order: false,
+            may_write_again: false,
             finished: false,
             partitions: restore.partitions,
             restore: restore.snapshots.into_iter().map(|snapshot| snapshot.chain).collect(),

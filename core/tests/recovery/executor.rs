@@ -116,6 +116,7 @@ impl Rig {
         let new = |task: TaskId| TaskDeployment {
             task,
             in_any_order: false,
+            may_write_again: false,
             finished: false,
             partitions: Vec::from_iter((task.processor.0 == 0).then(|| partition(task))),
             restore: Vec::new(),

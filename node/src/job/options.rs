@@ -104,6 +104,16 @@ pub struct RuntimeOptions {
     #[arg(long)]
     pub fresh: bool,
 
+    /// Write to tables and topics although they have output of this job that its state does not
+    /// know, as after a start without state. Rows can then be there twice, or be out of date
+    #[arg(long)]
+    pub write_again: bool,
+
+    /// Continue an unfinished run that reads a pipe, because the pipe now has only what that run
+    /// has not read
+    #[arg(long)]
+    pub pipe_continues: bool,
+
     /// Take over the state folder from a process that still uses it; that process can then commit
     /// nothing more
     #[arg(long)]
@@ -186,6 +196,8 @@ impl Default for RuntimeOptions {
             quiet: true,
             dashboard: None,
             fresh: false,
+            write_again: false,
+            pipe_continues: false,
             take_over: false,
             drop_state: false,
             fall_back: false,

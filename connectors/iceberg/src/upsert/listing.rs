@@ -81,10 +81,6 @@ impl Listing {
         Ok(())
     }
 
-    pub(crate) fn has_rows(&self) -> bool {
-        !self.snapshot().files.is_empty()
-    }
-
     pub(super) fn snapshot(&self) -> Snapshot<'_> {
         Snapshot::of(&self.manifests)
     }

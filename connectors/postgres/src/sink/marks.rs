@@ -1,6 +1,6 @@
 //! The table `gear_marks`. It has the number of each writer's last batch, so that a repeat finds
 //! that it has nothing to do, and the last stamp of each lineage, so that a loss is noticed. The
-//! lock on a writer's row orders rivals.
+//! lock on a writer's row orders rivals. One more row names each job that has written to a table.
 
 use std::time::UNIX_EPOCH;
 
@@ -46,6 +46,35 @@ impl<'a> BatchMarks<'a> {
             Some(loss) => self.refuse(&loss, delivered.stamp),
             None => Ok(found.0),
         }
+    }
+
+    /// The name of the mark that says that a job has written to the table.
+    fn of_job(&self, job: &str) -> String {
+        format!("job {job} in {}", self.table.sql)
+    }
+
+    /// Notes that a job has written to the table. All of its tasks share this mark, so it must not wait
+    /// in the transaction of a batch.
+    pub(super) async fn note_job(&self, connection: &mut PgConnection, job: &str) -> Result<()> {
+        let (marks, oid, writer) = (&self.sql, self.table.oid, escape_literal(&self.of_job(job)));
+        let sql = format!(
+            "BEGIN ISOLATION LEVEL READ COMMITTED; \
+             INSERT INTO {marks} VALUES ({writer}, 1, {oid}, 'infinity') \
+             ON CONFLICT (writer) DO UPDATE SET target = {oid}; COMMIT"
+        );
+        connection.query(&sql).await.map(drop)
+    }
+
+    /// True if a job has written to the table under any name, or to an earlier table of its name,
+    /// whose rows a migration may have copied.
+    pub(super) async fn has_job(&self, connection: &mut PgConnection, job: &str) -> Result<bool> {
+        let [any, own] = [format!("job {job} in "), self.of_job(job)].map(|it| escape_literal(&it));
+        let (marks, oid) = (&self.sql, self.table.oid);
+        let sql = format!(
+            "SELECT 1 FROM {marks} \
+             WHERE writer = {own} OR target = {oid} AND starts_with(writer, {any})"
+        );
+        Ok(!connection.query(&sql).await?.is_empty())
     }
 
     /// Notes a batch in its transaction, which has to be rolled back for a repeat.

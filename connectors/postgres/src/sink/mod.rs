@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 use gear_connectors::internal::avro::Plan;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::avro::encode;
-use gear_connectors::internal::{BatchLink, LineagePoint, REPAIR, dropped_columns, versioned};
-use gear_connectors::kit::{self, Batch, Failure, KitSink, Known, Refused, Writer};
+use gear_connectors::internal::{BatchLink, LineagePoint, dropped_columns, versioned};
+use gear_connectors::kit::{self, Batch, Failure, KitSink, Refused, Writer};
 use gear_core::api::Record;
 use gear_core::api::sink::{Sink, SinkConnector};
 use gear_core::tally::{DueWarning, Tally};
@@ -332,32 +332,31 @@ impl<In: Record> Writer for TableWriter<In> {
     }
 
     async fn check(&self) -> Result<(), Failure> {
-        self.identify(Known::default()).await.map(drop)
-    }
-
-    async fn identify(&self, known: Known<'_>) -> Result<Option<String>, Failure> {
         let checked = self.call(async |connection, table, rows| {
             rows.check(table)?;
             let layout = LineLayout::decode(&self.layout())?;
             let delivery =
                 TableDelivery::new(&self.database, table, &layout, BatchLink::default())?;
-            let mut warnings = delivery.check(connection).await?;
-            let is_new = known.is_first_task && !known.is_restored && !known.replaces_rows;
-            let any_row = format!("SELECT 1 FROM {} LIMIT 1", table.sql);
-            if is_new
-                && self.mode == WriteMode::Apply
-                && !connection.query(&any_row).await?.is_empty()
-            {
-                warnings.push(format!(
-                    "the table {} has rows from before this sink, and keeps those whose keys the \
-                     job does not get; for an exact copy, {REPAIR}",
-                    table.sql
-                ));
-            }
+            let warnings = delivery.check(connection).await?;
             lock(&self.warnings).add(DeliveryReport { warnings, ..Default::default() });
-            Ok(None)
+            Ok(())
         });
         checked.await
+    }
+
+    async fn has_earlier_rows(&self, job: &str) -> Result<bool, Failure> {
+        let found = self.call(async |connection, table, _| {
+            let is_exact_copy = self.mode == WriteMode::Apply;
+            if !is_exact_copy && !BatchMarks::of(table, false).has_job(connection, job).await? {
+                return Ok(false);
+            }
+            match connection.query(&format!("SELECT 1 FROM {} LIMIT 1", table.sql)).await {
+                // To append needs no right to read.
+                Err(error) if error.is_of_right() => Ok(true),
+                rows => Ok(!rows?.is_empty()),
+            }
+        });
+        found.await
     }
 
     async fn verify(&self, delivered: LineagePoint) -> Result<u64, Failure> {
@@ -378,6 +377,9 @@ impl<In: Record> Writer for TableWriter<In> {
             let mut report = delivery.run(connection, batch, &lines).await?;
             report.warnings.extend(dropped_columns(&dropped, &table.sql));
             lock(&self.warnings).add(report);
+            if batch.number() == 1 {
+                BatchMarks::of(table, false).note_job(connection, batch.job()).await?;
+            }
             Ok(())
         });
         delivered.await

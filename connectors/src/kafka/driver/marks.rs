@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use gear_core::effect::IoError;
 use rdkafka::config::ClientConfig;
-use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerGroupMetadata};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _, ConsumerGroupMetadata};
 use rdkafka::error::{KafkaError as Client, RDKafkaErrorCode as Code};
 use rdkafka::producer::{BaseProducer, NoCustomPartitioner, Producer as _};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
@@ -62,17 +62,7 @@ pub(super) fn read_mark(
     };
     let found = group.committed_offsets(wanted, COMMAND_TIME);
     let found = found.map_err(|error| refusal().unwrap_or(error));
-    let of_group = |error: Client| {
-        let code = error.rdkafka_error_code().unwrap_or(Code::Unknown);
-        let reason = if is_refusal(code) {
-            refused_for_id(code, id, &error.to_string())
-        } else if code == Code::OperationTimedOut {
-            format!("the consumer group `{id}`: {error}; {UNSTABLE}")
-        } else {
-            format!("the consumer group `{id}`: {error}")
-        };
-        error_for(address(settings), code, &reason)
-    };
+    let of_group = |error| error_of_group(&error, settings, id);
     let found = found.map_err(of_group)?;
     let elements = found.elements();
     let Some(element) = elements.first() else { return Ok(Reply::Mark(None)) };
@@ -81,6 +71,36 @@ pub(super) fn read_mark(
     // Another program may have written metadata that is not text, and the library panics on that.
     let metadata = catch_unwind(AssertUnwindSafe(|| element.metadata().to_owned()));
     Ok(Reply::Mark(Some(Mark::read(offset, &metadata.unwrap_or_default()))))
+}
+
+/// True if a group is known to have an offset of a topic. It blocks.
+pub(crate) fn has_offset(settings: &Values, id: &str, topic: &str) -> bool {
+    let found = group(settings, id).and_then(|group| read_mark(&group, settings, id, topic));
+    matches!(found, Ok(Reply::Mark(Some(_))))
+}
+
+fn error_of_group(error: &Client, settings: &Values, id: &str) -> IoError {
+    let code = error.rdkafka_error_code().unwrap_or(Code::Unknown);
+    let reason = if is_refusal(code) {
+        refused_for_id(code, id, &error.to_string())
+    } else if code == Code::OperationTimedOut {
+        format!("the consumer group `{id}`: {error}; {UNSTABLE}")
+    } else {
+        format!("the consumer group `{id}`: {error}")
+    };
+    error_for(address(settings), code, &reason)
+}
+
+/// Commits an offset that only says that it is there.
+pub(super) fn commit_note(
+    group: &BaseConsumer<ClientEvents>,
+    settings: &Values,
+    id: &str,
+    topic: &str,
+) -> Result<Reply, IoError> {
+    let offset = offset_of(Mark::read(0, ""), topic);
+    let committed = offset.and_then(|it| group.commit(&it, CommitMode::Sync));
+    committed.map(|()| Reply::Done).map_err(|error| error_of_group(&error, settings, id))
 }
 
 /// The offset that stands for a mark.

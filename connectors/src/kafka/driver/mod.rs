@@ -18,6 +18,7 @@ use gear_core::api::driver::{Client, Driver};
 
 pub use connection::START_TIMEOUT;
 pub(crate) use consumer::RdConsumers;
+pub(crate) use marks::has_offset;
 pub(crate) use producer::Producers;
 
 use super::port::{CONSUMERS, Consumers};

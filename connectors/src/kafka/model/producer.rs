@@ -274,7 +274,11 @@ impl ModelProducers {
             self.met.refused += 1;
             return Err(unavailable("the broker did not answer"));
         }
-        let breaks = broken && !matches!(command, Command::Describe { .. });
+        let is_of_producer = !matches!(
+            command,
+            Command::Describe { .. } | Command::Peek { .. } | Command::Note { .. }
+        );
+        let breaks = broken && is_of_producer;
         self.met.broken += u64::from(breaks);
         if breaks && before {
             self.producers.clear();
@@ -308,6 +312,10 @@ impl ModelProducers {
             }
             Command::Peek { id, topic, .. } => {
                 state.coordinator.read_mark(id, topic).map(Reply::Mark)
+            }
+            Command::Note { group, topic, .. } => {
+                state.coordinator.marks.insert((group, topic), Mark::read(0, ""));
+                Ok(Reply::Done)
             }
             Command::Open { session, id, .. } => {
                 let (mut name, mut epoch) = (String::new(), 0);

@@ -68,6 +68,15 @@ pub enum Command {
         /// The topic under which the mark is stored.
         topic: String,
     },
+    /// Commits an offset of a consumer group without a transaction. [`Self::Peek`] finds it.
+    Note {
+        /// The settings of the client.
+        settings: Values,
+        /// The consumer group.
+        group: String,
+        /// The topic under which the offset is stored.
+        topic: String,
+    },
     /// Sends the records of the body, in a transaction if there is an id. The reply comes when all
     /// records are in the producer's queue.
     Send {

@@ -211,6 +211,9 @@ struct Choices {
 ///
 /// A restarted job continues under its id, and two jobs of one program do not disturb each other.
 ///
+/// - **A start without state.** A sink with output also keeps an offset in the group
+///   `gear.<app>.<sink>.written`. A job without state that finds it stops, unless it has
+///   `--write-again`. Brokers delete it with the topic, and by default after 7 idle days.
 /// - **Savepoints.** An app that starts from a savepoint gets ids of its own. If the app that made
 ///   the savepoint has not written the savepoint's last output yet, the new app waits for it for 10
 ///   s and then writes that output itself.
@@ -436,6 +439,15 @@ impl<T: Record, F: Faults> SinkConnector for KafkaSink<T, F> {
 
     fn transactional(&self) -> bool {
         self.transactional
+    }
+
+    #[cfg(feature = "kafka")]
+    fn check_start_over(&self, task: &SinkTask) -> Result<(), String> {
+        let (note, settings) = (transactional::OutputNote::of(task), self.client(true).values());
+        match self.transactional && super::driver::has_offset(&settings, &note.group, &self.topic) {
+            true => Err(note.refusal(&self.topic)),
+            false => Ok(()),
+        }
     }
 
     /// The new app writes output that the other one has left, but never takes over its ids.

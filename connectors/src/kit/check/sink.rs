@@ -212,7 +212,8 @@ impl SealedBatch {
 
     fn batch(&self) -> Batch<'_> {
         let Self { id, layout, bytes, output_id } = self;
-        Batch { id: *id, layout, bytes, output_id: output_id.as_deref(), memory: None, link: None }
+        let output_id = output_id.as_deref();
+        Batch { id: *id, layout, bytes, output_id, memory: None, link: None, job: "" }
     }
 
     fn deliver(&self, writer: &impl Writer) {

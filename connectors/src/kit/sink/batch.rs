@@ -31,6 +31,7 @@ pub struct Batch<'a> {
     pub(crate) output_id: Option<&'a str>,
     pub(crate) memory: Option<usize>,
     pub(crate) link: Option<BatchLink>,
+    pub(crate) job: &'a str,
 }
 
 impl<'a> Batch<'a> {
@@ -84,6 +85,13 @@ impl<'a> Batch<'a> {
     pub const fn link(&self) -> Option<BatchLink> {
         self.link
     }
+
+    /// The name of its job.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn job(&self) -> &'a str {
+        self.job
+    }
 }
 
 /// What a task knows of its output from earlier runs.
@@ -98,9 +106,9 @@ pub struct Known<'a> {
     /// The first copy is to replace the rows that the output has.
     #[doc(hidden)]
     pub replaces_rows: bool,
-    /// Only this task can tell a new sink from one that has got more tasks.
+    /// The name of the job.
     #[doc(hidden)]
-    pub is_first_task: bool,
+    pub job: &'a str,
 }
 
 /// What a task asks of the driver.
@@ -129,8 +137,8 @@ impl<'a> DeliveryCommand<'a> {
 
     /// The batch, whose records are `bytes`.
     pub(crate) fn batch(self, bytes: &'a [u8]) -> Option<Batch<'a>> {
-        let Self { batch, layout, known: Known { output_id, .. }, memory, link } = self;
-        batch.map(|id| Batch { id, layout, bytes, output_id, memory, link })
+        let Self { batch, layout, known: Known { output_id, job, .. }, memory, link } = self;
+        batch.map(|id| Batch { id, layout, bytes, output_id, memory, link, job })
     }
 }
 

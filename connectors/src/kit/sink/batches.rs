@@ -88,6 +88,7 @@ fn part_of_memory(io: &IoQueue) -> usize {
 #[derive(Debug)]
 pub(crate) struct OpenBatches<F> {
     batching: BatchSettings,
+    job: String,
     /// Describes the encoding of new records. It is saved with them.
     pub(crate) layout: Vec<u8>,
     /// See [`Writer::identify`](super::Writer::identify).
@@ -131,6 +132,7 @@ impl<F: Faults> OpenBatches<F> {
         let start = mix(mix(task.attempt.0) ^ u64::from(name));
         Self {
             batching,
+            job: task.app.clone(),
             layout,
             output_id: None,
             has_id_of_delivery: false,
@@ -204,6 +206,7 @@ impl<F: Faults> OpenBatches<F> {
             ));
         }
         self.lineage = Some(lineage);
+        (self.expected.is_copy, self.expected.may_differ) = (options.is_copy, io.may_write_again());
         Ok(())
     }
 
@@ -241,22 +244,28 @@ impl<F: Faults> OpenBatches<F> {
         Ok(())
     }
 
-    /// The id is a parameter, so that the result does not borrow all of `self`.
-    fn known<'a>(&self, output_id: Option<&'a str>) -> Known<'a> {
+    /// The texts are parameters, so that the result does not borrow all of `self`.
+    fn known<'a>(&self, job: &'a str, output_id: Option<&'a str>) -> Known<'a> {
         Known {
             is_restored: self.is_restored,
             replaces_rows: self.lineage.is_some_and(Lineage::is_replacing),
-            is_first_task: self.last.index == 0,
+            job,
             output_id,
         }
     }
 
     fn check_request(&self) -> gear_core::effect::IoRequest {
-        self.request_of(self.is_copy().then(|| TableCheck::Start(self.expected.clone())))
+        self.request_of(self.lineage_options.map(|options| {
+            let is_new = options.is_new_job && !self.is_restored && self.last.index == 0;
+            match is_new && !options.replaces_rows && !self.expected.may_differ {
+                true => TableCheck::New { is_copy: options.is_copy },
+                false => TableCheck::Start(self.expected.clone()),
+            }
+        }))
     }
 
     fn request_of(&self, check: Option<TableCheck>) -> gear_core::effect::IoRequest {
-        let known = self.known(self.output_id.as_deref());
+        let known = self.known(&self.job, self.output_id.as_deref());
         let command =
             DeliveryCommand { batch: None, layout: &self.layout, known, memory: None, link: None };
         let body = check.map(|it| postcard::to_vec(&it).expect("it has numbers and texts"));
@@ -449,7 +458,7 @@ impl<F: Faults> OpenBatches<F> {
 
     /// The next request of the delivery.
     fn next_request(&mut self, io: &IoQueue) -> Request {
-        let known = self.known(self.output_id.as_deref());
+        let known = self.known(&self.job, self.output_id.as_deref());
         let under_way = self.delivery.as_mut().zip(self.queue.front_mut());
         let (delivery, batch) = under_way.expect("the first batch is being delivered");
         let memory = io.memory().map(|it| it / MEMORY_PARTS);

@@ -119,6 +119,10 @@ impl Lineage {
 /// The body of a request without a batch.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum TableCheck {
+    /// The job starts without state.
+    New {
+        is_copy: bool,
+    },
     Start(ExpectedTable),
     /// The sink has had nothing to deliver for a while. A copy has to have got this far.
     Idle(Option<LineagePoint>),
@@ -132,6 +136,25 @@ pub(super) struct ExpectedTable {
     /// The place of the checkpoint, if the sink has another one now.
     pub(super) moved_from: Option<String>,
     is_replacing: bool,
+    /// It keeps a row for each key.
+    pub(super) is_copy: bool,
+    /// The user accepts a table that has other output than the checkpoint says.
+    pub(super) may_differ: bool,
+}
+
+/// Why a job without state must not write to a table that has rows from an earlier run.
+pub(super) fn earlier_rows(job: &str, is_copy: bool) -> String {
+    let start = "the job starts without state, and the table has rows from";
+    match is_copy {
+        true => format!(
+            "{start} before. Those whose keys the job does not get any more would stay. For an \
+             exact copy, {REPAIR}. To keep these rows, add `--write-again`"
+        ),
+        false => format!(
+            "{start} an earlier run of `{job}`, which it would append a second time. Continue from \
+             the state of that run, or empty the table. If the input is new, add `--write-again`"
+        ),
+    }
 }
 
 impl ExpectedTable {
@@ -143,37 +166,54 @@ impl ExpectedTable {
         self.lineages.push((first.map_or(sealed, |it| it.previous), sealed.stamp));
     }
 
-    /// Stops if the table has lost batches. The other differences can be intended, so they give a
-    /// warning.
-    pub(super) async fn compare(&self, writer: &impl Writer) -> Result<Option<String>, Failure> {
-        let (place, mut warning) = (writer.place(), None);
-        let moved = self.moved_from.as_ref().map(|earlier| {
-            format!(
-                "up to its checkpoint or savepoint, the job has written to {earlier}. If {place} \
-                 is another table, it gets only later changes; for all rows, {REPAIR}"
-            )
+    /// Stops if a copy has lost batches or is another table, or if the table is ahead of the job.
+    pub(super) async fn compare(&self, writer: &impl Writer) -> Result<(), Failure> {
+        let moved = self.moved_from.as_ref().filter(|_| self.is_copy && !self.may_differ);
+        let moved = moved.map(|earlier| {
+            Failure::stop(format_args!(
+                "up to its checkpoint or savepoint, the job has written to {earlier}, so this \
+                 table would get only later changes. For all rows, {REPAIR}. If the table has the \
+                 earlier ones, add `--write-again`"
+            ))
         });
         for (delivered, sealed) in &self.lineages {
             match writer.verify(*delivered).await {
-                Ok(stamp) if stamp > *sealed => {
-                    warning = Some(format!(
-                        "{place} is ahead of the job, which has gone back to an older savepoint or \
-                         checkpoint: the table has changes until {}. Unless the source sends all \
-                         of them again, wrong rows stay; to repair that, {REPAIR}",
-                        LineagePoint { stamp, ..*delivered }.time()
-                    ));
+                Ok(stamp) if stamp > *sealed && !self.may_differ => {
+                    return Err(self.ahead(LineagePoint { stamp, ..*delivered }));
                 }
                 Ok(_) => {}
+                // The owner of a log may rotate its table while the job is stopped.
+                Err(failure) if failure.is_final() && !self.is_copy => {}
                 Err(failure) if failure.is_final() && self.is_replacing => {
                     return Err(Failure::stop(format_args!(
                         "the table lacks what the unfinished repair has written so far; {REPAIR}"
                     )));
                 }
-                Err(failure) if failure.is_final() && moved.is_some() => return Ok(moved),
+                Err(failure) if failure.is_final() && self.moved_from.is_some() => {
+                    return moved.map_or(Ok(()), Err);
+                }
                 Err(failure) => return Err(failure),
             }
         }
         // The state of a release has no lineage by which to know the table under another name.
-        Ok(warning.or(moved.filter(|_| self.lineages.is_empty())))
+        moved.filter(|_| self.lineages.is_empty()).map_or(Ok(()), Err)
+    }
+
+    /// Why a job cannot go on with a table that has got as far as `last`.
+    fn ahead(&self, last: LineagePoint) -> Failure {
+        let remedy = match self.is_copy {
+            true => format!(
+                "Wrong rows would stay. To repair the table, {REPAIR}. If the source sends all of \
+                 these changes again, add `--write-again`"
+            ),
+            false => "The job would append those rows a second time. Continue from its newest \
+                      state, or delete those rows and add `--write-again`"
+                .to_owned(),
+        };
+        Failure::stop(format_args!(
+            "the table is ahead of the job, which has gone back to an older savepoint or \
+             checkpoint: it has the job's output until {}. {remedy}",
+            last.time()
+        ))
     }
 }

@@ -25,7 +25,7 @@ use super::{Failure, Refused};
 use crate::faults::{Faults, NoFaults};
 use batch::{Batch, DeliveryCommand, DeliveryReply, Known};
 use batches::{BatchSettings, LineageOptions, OpenBatches};
-use lineage::{ExpectedTable, LineagePoint, TableCheck};
+use lineage::{LineagePoint, TableCheck, earlier_rows};
 use state::SinkState;
 
 /// Default size of a batch, in bytes: less than most servers accept in one request.
@@ -54,6 +54,14 @@ pub trait Writer: Send + Sync + 'static {
     #[doc(hidden)]
     fn verify(&self, delivered: LineagePoint) -> impl Future<Output = Result<u64, Failure>> {
         async move { Ok(delivered.stamp) }
+    }
+
+    /// True if the output has rows that a job of this name must not meet when it starts without
+    /// state: those of an earlier run, or any in a copy that has to be exact.
+    #[doc(hidden)]
+    fn has_earlier_rows(&self, job: &str) -> impl Future<Output = Result<bool, Failure>> {
+        let _ = job;
+        async { Ok(false) }
     }
 
     /// Called now and then while a writer with a lineage has nothing to deliver.
@@ -256,6 +264,16 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
         self.replaces_rows
     }
 
+    fn check_start_over(&self, task: &SinkTask) -> Result<(), String> {
+        let Deliverer { name, writer, timeout } = &self.driver;
+        let has_rows = || crate::kit::call(*timeout, writer.has_earlier_rows(&task.app));
+        // The task tells of any other trouble, such as a table that it has yet to create.
+        match W::HAS_LINEAGE && !self.replaces_rows && has_rows().unwrap_or(false) {
+            true => Err(format!("{name}: {}", earlier_rows(&task.app, self.needs_order))),
+            false => Ok(()),
+        }
+    }
+
     fn driver(&self) -> Option<Arc<dyn Driver>> {
         Some(Arc::new(self.driver.clone()))
     }
@@ -429,25 +447,31 @@ impl<W: Writer> Connection for Deliverer<W> {
         let command = DeliveryCommand::decode(&self.name, command)?;
         let called = crate::kit::call(self.timeout, async {
             if let Some(batch) = &command.batch(body) {
-                return self.writer.deliver_and_identify(batch).await.map(|id| (id, None));
+                return self.writer.deliver_and_identify(batch).await;
             }
-            let expected = match postcard::from_bytes(body) {
-                Ok(TableCheck::Idle(delivered)) => {
-                    if let Some(delivered) = delivered {
-                        self.writer.verify(delivered).await?;
-                    }
-                    self.writer.maintain().await;
-                    return Ok((None, None));
+            // The check of a sink without a lineage has no body.
+            let check = postcard::from_bytes(body).ok();
+            if let Some(TableCheck::Idle(delivered)) = check {
+                if let Some(delivered) = delivered {
+                    self.writer.verify(delivered).await?;
                 }
-                Ok(TableCheck::Start(expected)) => expected,
-                // The check of a sink without a lineage has no body.
-                Err(_) => ExpectedTable::default(),
-            };
+                self.writer.maintain().await;
+                return Ok(None);
+            }
             let output_id = self.writer.identify(command.known).await?;
-            Ok((output_id, expected.compare(&*self.writer).await?))
+            match check {
+                Some(TableCheck::New { is_copy }) => {
+                    if self.writer.has_earlier_rows(command.known.job).await? {
+                        return Err(Failure::stop(earlier_rows(command.known.job, is_copy)));
+                    }
+                }
+                Some(TableCheck::Start(expected)) => expected.compare(&*self.writer).await?,
+                Some(TableCheck::Idle(_)) | None => {}
+            }
+            Ok(output_id)
         });
-        let (output_id, warning) = called.map_err(|failure| failure.into_io_error(&self.name))?;
-        let warnings = self.writer.take_warnings().into_iter().chain(warning).collect();
+        let output_id = called.map_err(|failure| failure.into_io_error(&self.name))?;
+        let warnings = self.writer.take_warnings();
         Ok(DeliveryReply { warnings, output_id }.encode())
     }
 }

@@ -29,6 +29,10 @@ impl Writer for Table {
         if stamp < delivered.stamp { Err(Failure::stop("it has lost rows")) } else { Ok(stamp) }
     }
 
+    async fn has_earlier_rows(&self, _: &str) -> Result<bool, Failure> {
+        Ok(!self.0.lock().unwrap().is_empty())
+    }
+
     async fn maintain(&self) {
         MAINTAINED.set(MAINTAINED.get() + 1);
     }
@@ -59,12 +63,30 @@ impl Table {
 
 /// Starts at this second, from a savepoint whose output is visible.
 fn start(sink: &KitSink<Table>, second: u64, saved: Option<&Pending>) -> Task<Table> {
+    start_with(sink, second, saved, false)
+}
+
+fn start_with(
+    sink: &KitSink<Table>,
+    second: u64,
+    saved: Option<&Pending>,
+    writes_again: bool,
+) -> Task<Table> {
     let inherit = |it: &Pending| {
         Some(Pending { bytes: sink.inherit(&it.bytes, true).unwrap()?, ..it.clone() })
     };
     let mut task = Task { now: Time::ZERO + seconds(second), ..Task::new(sink) };
+    task.io = task.io.writing_again(writes_again);
     task.call(|writer, cx| writer.open(saved.and_then(inherit).as_slice(), cx)).unwrap();
     task
+}
+
+/// Why a start is refused. It succeeds with `--write-again`.
+fn refusal(sink: &KitSink<Table>, saved: Option<&Pending>) -> String {
+    assert_eq!(said(start_with(sink, 20, saved, true)), "");
+    let refusal = complaint(|| drop(start(sink, 20, saved)));
+    assert!(refusal.contains("`--write-again`"), "{refusal}");
+    refusal
 }
 
 fn said(mut task: Task<Table>) -> String {
@@ -72,7 +94,7 @@ fn said(mut task: Task<Table>) -> String {
 }
 
 #[test]
-fn a_table_that_is_behind_stops_the_job_and_one_that_is_ahead_or_another_one_warns() {
+fn a_copy_that_is_behind_or_ahead_or_another_one_stops_the_job() {
     let table = Table::default();
     let mut task = start(&table.sink(), 0, None);
     let (empty, older, newer) = (task.epoch(1, []), task.epoch(2, [1]), task.epoch(3, [2]));
@@ -80,16 +102,33 @@ fn a_table_that_is_behind_stops_the_job_and_one_that_is_ahead_or_another_one_war
     let newer = start(&table.sink(), 10, Some(&newer)).epoch(4, []);
     assert_eq!(said(start(&table.sink(), 20, Some(&newer))), "");
     assert_eq!(said(start(&Table(Arc::clone(&table.0), "alias").sink(), 20, Some(&newer))), "");
-    let other = said(start(&Table(Arc::default(), "other").sink(), 20, Some(&newer)));
+    let other = refusal(&Table(Arc::default(), "other").sink(), Some(&newer));
     assert!(other.contains("only later changes") && other.contains("--replace-rows"), "{other}");
+    assert!(refusal(&table.sink(), None).contains("--replace-rows"));
     for saved in [&empty, &older] {
-        assert!(said(start(&table.sink(), 20, Some(saved))).contains("is ahead of the job"));
+        assert!(refusal(&table.sink(), Some(saved)).contains("is ahead of the job"));
     }
-    let fork = start(&table.sink(), 30, Some(&older)).epoch(3, [3]);
+    let fork = start_with(&table.sink(), 30, Some(&older), true).epoch(3, [3]);
     assert_eq!(said(start(&table.sink(), 40, Some(&fork))), "");
-    assert!(said(start(&table.sink(), 40, Some(&newer))).contains("is ahead of the job"));
+    assert!(refusal(&table.sink(), Some(&newer)).contains("is ahead of the job"));
     table.0.lock().unwrap().pop();
     assert!(complaint(|| drop(start(&table.sink(), 50, Some(&fork)))).contains("has lost rows"));
+}
+
+#[test]
+fn a_log_gets_no_row_twice_from_a_start_without_state_or_with_an_older_one() {
+    let table = Table::default();
+    let log = sink(table.clone());
+    let mut task = start(&log, 0, None);
+    let (older, newer) = (task.epoch(1, [1]), task.epoch(2, [2]));
+    for saved in [None, Some(&older)] {
+        assert!(refusal(&log, saved).contains("a second time"));
+    }
+    assert_eq!(said(start(&log, 20, Some(&newer))), "");
+    table.0.lock().unwrap().clear();
+    for saved in [None, Some(&older), Some(&newer)] {
+        assert_eq!(said(start(&log, 20, saved)), "", "its owner has emptied it");
+    }
 }
 
 #[test]

@@ -297,6 +297,10 @@ pub(crate) fn run_with(
         let identity = arguments.identity(name);
         // A mistake in the command must not cost the output of the earlier runs.
         plan(job, identity.clone(), options, &mut files)?;
+        for sink in job.sinks.iter().filter(|_| !options.write_again && !options.fall_back) {
+            let refused = |reason| RunError::Output { name: sink.name.clone(), reason };
+            sink.connector.check_start_over(name, &sink.name).map_err(refused)?;
+        }
         start_over(&identity, fresh::ASKED)?;
     }
     let mut earlier = Earlier::read(objects.as_ref())?;
@@ -596,7 +600,7 @@ pub(crate) fn plan(
     plan.epoch_interval = (!interval.is_zero()).then_some(interval);
     plan.guarantee = options.guarantee();
     plan.drop_state = options.drop_state;
-    plan.fall_back = options.fall_back;
+    (plan.fall_back, plan.write_again) = (options.fall_back, options.write_again);
     (plan.keep_late, plan.in_any_order) = (options.keep_late, options.in_any_order);
     plan.keep_refused = options.on_bad_record == BadRecord::Keep;
     Ok(plan)

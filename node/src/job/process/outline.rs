@@ -17,7 +17,7 @@ pub(crate) const OUTLINE: &str = "outline";
 pub(crate) const MARK: &str = "gear-outline: ";
 /// The runtime's options that have an effect on a cluster. For the others, nodes or
 /// `gear-node submit` have options of their own.
-const ON_CLUSTER: [&str; 11] = [
+const ON_CLUSTER: [&str; 12] = [
     "parallelism",
     "parallelism_of",
     "key_groups",
@@ -28,6 +28,7 @@ const ON_CLUSTER: [&str; 11] = [
     "in_any_order",
     "drop_state",
     "fall_back",
+    "write_again",
     replace_rows::ID,
 ];
 

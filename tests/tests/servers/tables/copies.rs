@@ -130,7 +130,7 @@ fn the_next_version_goes_on_after_a_column_of_the_target_was_dropped() {
     assert!(job.wait_until(|| logged() == 4), "{}", job.err());
     drop(job);
 
-    let mut job = items.job(&["--fresh"]);
+    let mut job = items.job(&["--fresh", "--write-again"]);
     items.sql("UPDATE items SET user_id = 7");
     items.await_equal(&mut job);
     items.sql(&format!("ALTER TABLE {COPY} DROP user_id; UPDATE items SET name = 'x'"));

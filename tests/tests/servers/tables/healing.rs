@@ -9,7 +9,7 @@ const LARGE: &str = "(SELECT string_agg(md5(i::text), '') FROM generate_series(1
 const CONSENT: &str = "`.read_again(\"a new label\")`";
 
 impl Items {
-    fn with_history(&self, options: &[&str]) -> Running {
+    pub(super) fn with_history(&self, options: &[&str]) -> Running {
         self.job(&[&["--history"], options].concat())
     }
 

@@ -212,15 +212,14 @@ pub(super) fn is_copy(items: &Items, table: &str) -> bool {
 #[test]
 fn a_copy_that_was_dropped_while_its_job_was_down_is_not_made_again_in_part() {
     let items = items("dropped");
-    let start = |options| items.job_with_lake(items.services.catalog_url(), options);
-    let copy = |options, change| {
+    let start = |options: &[&str]| items.job_with_lake(items.services.catalog_url(), options);
+    let copy = |options: &[&str], change| {
         items.sql(change);
         let mut job = start(options);
         items.await_equal(&mut job);
         assert!(job.wait_until(|| is_copy(&items, "rows.dropped")), "{}", job.err());
         let logged = || python::<serde_json::Value>(&items.services, &["read", "shop.dropped"]);
         assert!(job.wait_until(|| !logged().is_empty()), "{}", job.err());
-        assert!(!job.err().contains("has rows from before"), "{}", job.err());
         assert!(!job.err().contains("only later rows"), "{}", job.err());
     };
     copy(&[], "");
@@ -230,9 +229,11 @@ fn a_copy_that_was_dropped_while_its_job_was_down_is_not_made_again_in_part() {
     python::<()>(&items.services, &["remove", "rows.dropped"]);
     let _ = start(&[]).wait().refused(&["rows.dropped", "was dropped", "--fresh"]);
     copy(&["--fresh"], r#"TRUNCATE "items copy"; UPDATE items SET user_id = 8 WHERE id = 1"#);
-    let mut job = start(&["--fresh", "--narrow"]);
-    job.wait_for_err("`rows.dropped` has rows from before");
-    job.wait_for_err("sets `user_id` to null");
+    items.sql(r#"TRUNCATE "items copy""#);
+    python::<()>(&items.services, &["remove", "shop.dropped"]);
+    let _ = start(&["--fresh"]).wait().refused(&["rows.dropped", "has rows from before"]);
+    let narrow = ["--fresh", "--narrow", "--write-again"];
+    let _ = start(&narrow).wait().refused(&["would set `user_id` to null"]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::iceberg::{self, is_copy, python};
-use super::items::{ADVICE, COLUMNS, COPY, Items, PUBLISH, REPAIR, UPDATE};
+use super::items::{ADVICE, COLUMNS, COPY, HISTORY, Items, PUBLISH, REPAIR, UPDATE};
 
 const CHANGES: &str = "DELETE FROM items WHERE id = 2; INSERT INTO items VALUES (0, 'new', 0)";
 
@@ -53,11 +53,11 @@ fn a_copy_that_was_made_again_or_is_another_one_is_noticed_without_a_change() {
     let _ = job.wait();
     items.sql(&format!("CREATE DATABASE elsewhere;\n\\c elsewhere\n{create}"));
     let target = items.services.postgres_url("elsewhere");
-    items.job(&["--target", &target]).wait_for_err("it gets only later changes");
+    let _ = items.job(&["--target", &target]).wait().refused(&["only later changes", ADVICE]);
 }
 
 #[test]
-fn one_statement_accepts_a_loss_and_a_start_without_state_warns_of_old_rows() {
+fn one_statement_accepts_a_loss_and_a_start_without_state_is_refused() {
     let items = Items::plain("accepted");
     let mut job = items.copied(&[]);
     for _ in 0..2 {
@@ -65,10 +65,35 @@ fn one_statement_accepts_a_loss_and_a_start_without_state_warns_of_old_rows() {
         let said = job.wait().refused(&["has lost rows"]).err;
         items.sql(said.split('`').find(|it| it.starts_with("INSERT")).unwrap());
         job = items.copied(&["--parallelism=4"]);
-        assert!(!job.err().contains("has rows from before"), "{}", job.err());
     }
     drop(job);
-    items.job(&["--fresh"]).wait_for_err("has rows from before");
+    let _ = items.job(&["--fresh"]).wait().refused(&["has rows from before", ADVICE]);
+    items.sql(UPDATE);
+    drop(items.copied(&["--fresh", "--write-again"]));
+}
+
+#[test]
+fn a_second_start_appends_no_row_twice() {
+    let items = Items::plain("second_start");
+    let appended = |rows: &str| items.sql(&format!("SELECT count(*) FROM {HISTORY}")) == rows;
+    let start = |options: &[&str], rows: &str| {
+        let mut job = items.with_history(options);
+        assert!(job.wait_until(|| appended(rows)), "{}", job.err());
+    };
+    start(&[], "3");
+    let _ = items.with_history(&REPAIR).wait().refused(&["a second time", "--write-again"]);
+    // The refusal has left the state alone.
+    items.sql("INSERT INTO items VALUES (4, 'd', 4); DELETE FROM items WHERE id = 4");
+    start(&[], "5");
+    items.sql(&format!(
+        "CREATE TABLE new AS TABLE {HISTORY}; DROP TABLE {HISTORY};
+         ALTER TABLE new RENAME TO {HISTORY}"
+    ));
+    let elsewhere = items.with_history(&["--state=elsewhere", "--replace-rows"]);
+    let _ = elsewhere.wait().refused(&["a second time"]);
+    items.sql(&format!("TRUNCATE {HISTORY}"));
+    start(&REPAIR, "3");
+    start(&[&REPAIR[..], &["--write-again"]].concat(), "6");
 }
 
 #[test]
@@ -83,7 +108,7 @@ fn a_repair_does_not_empty_a_copy_because_the_rows_do_not_fit() {
 }
 
 #[test]
-fn a_job_that_goes_back_to_older_state_says_that_its_copies_are_ahead() {
+fn a_job_that_goes_back_to_older_state_stops_because_its_tables_are_ahead() {
     let items = iceberg::items("older");
     let start = |options: &[&str]| items.job_with_lake(items.services.catalog_url(), options);
     let copy = |options: &[&str]| {
@@ -98,15 +123,9 @@ fn a_job_that_goes_back_to_older_state_says_that_its_copies_are_ahead() {
     copy(&[]);
     items.sql("DELETE FROM items WHERE id = 0");
     items.shell("rm -r gear-state && mv older gear-state");
-    let mut job = start(&["--again=1"]);
-    let said = job.err_file();
-    let is_ahead = |table: &str| {
-        let said = std::fs::read_to_string(&said).unwrap();
-        said.lines().any(|line| [table, "is ahead", ADVICE].iter().all(|it| line.contains(it)))
-    };
-    assert!(job.wait_until(|| is_ahead("items copy") && is_ahead("rows.older")), "{}", job.err());
-    drop(job);
-    copy(&REPAIR);
+    let _ = start(&["--again=1"]).wait().refused(&["is ahead of the job", "--write-again"]);
+    let _ = start(&REPAIR).wait().refused(&["shop.older", "a second time"]);
+    copy(&[&REPAIR[..], &["--write-again"]].concat());
 }
 
 #[test]
@@ -125,11 +144,12 @@ fn a_rollback_in_iceberg_stops_the_job_and_readers_see_the_repair_at_once() {
     items.sql(UPDATE);
     let _ = job.wait().refused(&["rows.rolled", "was rolled back", ADVICE]);
 
-    let (before, mut job) = (ask("read"), start(&[&REPAIR[..], &["--cost=5000"]].concat()));
+    let (before, mut job) =
+        (ask("read"), start(&[&REPAIR[..], &["--cost=5000", "--write-again"]].concat()));
     assert!(job.wait_until(|| ask("refs").len() == 2), "{}", job.err());
     drop(job);
     assert!(ask("read") == before);
-    let mut job = start(&["--replace-rows"]);
+    let mut job = start(&["--replace-rows", "--write-again"]);
     assert!(job.wait_until(|| ask("refs") == ["main"]), "{}", job.err());
     assert!(is_copy(&items, "rows.rolled"));
     items.sql(UPDATE);

@@ -245,10 +245,8 @@ fn rows_keep_their_values_when_columns_are_renamed_widened_moved_dropped_and_add
         columns.iter_mut().for_each(|it| it["required"] = json!(false));
         columns.swap(1, 3);
     });
-    let new = table(&["id"]).apply::<Narrow>().into_writer().unwrap();
-    let changes = [Change::Delete(Narrow { id: -1 }), Change::Insert(Narrow { id: 3 })];
-    try_deliver(&lake, &new, &changes).unwrap();
-    assert!(matches!(&new.take_warnings()[..], [it] if it.contains("`lines`, `tags` to null")));
+    let new = table(&["id"]).clear_other_columns().apply::<Narrow>().into_writer().unwrap();
+    deliver(&lake, &new, &[Change::Delete(Narrow { id: -1 }), Change::Insert(Narrow { id: 3 })]);
     let rest = r#"lines: [null, {title: "x", id: 7}], tags: {"a" -> [], "b" -> [1, 2]}}"#;
     let kept = format!("{{gone: null, size: 0.5, price: -1.50, key: 2, {rest}");
     assert_eq!(lake.lines(), [&kept, "{key: 3}"]);
@@ -290,15 +288,16 @@ fn an_imported_file_is_read_by_the_name_mapping_and_may_have_null_or_repeated_ke
 }
 
 #[test]
-fn a_nested_column_that_is_added_while_the_job_runs_is_named_once() {
+fn a_nested_column_that_is_added_while_the_job_runs_is_not_set_to_null_unasked() {
     let writer = table(&["f0"]).upsert::<(i64, Vec<Item>)>().into_writer().unwrap();
     let (lake, rows) = (Lake::new(&writer.target), [(1, vec![item(2, "a")])]);
     deliver(&lake, &writer, &rows);
     let note = json!({"id": 9, "name": "note", "required": false, "type": "string"});
     lake.alter(|all| all[1]["type"]["element"]["fields"].as_array_mut().unwrap().push(note));
-    try_deliver(&lake, &writer, &rows).unwrap();
-    assert!(writer.take_warnings()[0].contains("sets `f1.note` to null"));
-    deliver(&lake, &writer, &rows);
+    let refusal = try_deliver(&lake, &writer, &rows).unwrap_err();
+    assert!(refusal.is_final() && refusal.to_string().contains("set `f1.note` to null"));
+    let clears = table(&["f0"]).clear_other_columns().upsert::<(i64, Vec<Item>)>();
+    deliver(&lake, &clears.into_writer().unwrap(), &rows);
 }
 
 #[test]
@@ -330,11 +329,12 @@ fn a_table_that_is_dropped_or_replaced_during_a_delivery_gets_no_commit_and_stop
 
 #[test]
 fn a_failed_compaction_only_warns() {
-    let (writer, lake) = (items(), Lake::new(&items().target));
+    let writer = table(&["id"]).clear_other_columns().apply::<Item>().into_writer().unwrap();
+    let lake = Lake::new(&writer.target);
     deliver(&lake, &writer, &inserts([1, 2], "a"));
     lake.alter(|all| all.push(json!({"id": 9, "name": "t", "required": false, "type": "time"})));
     try_deliver(&lake, &writer, &inserts([1], "b")).unwrap();
-    assert!(writer.take_warnings()[1].contains("was not compacted") && lake.scan().len() == 2);
+    assert!(writer.take_warnings()[0].contains("was not compacted") && lake.scan().len() == 2);
 }
 
 #[test]

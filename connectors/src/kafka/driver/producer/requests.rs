@@ -14,7 +14,7 @@ use super::{
 };
 use crate::kafka::driver::client_events::ClientEvents;
 use crate::kafka::driver::errors::{is_refusal, is_unknown};
-use crate::kafka::driver::marks::{group, read_mark};
+use crate::kafka::driver::marks::{commit_note, group, read_mark};
 use crate::kafka::driver::topic_settings::read_settings;
 use crate::kafka::sink::{Described, Reply, Values};
 
@@ -63,6 +63,20 @@ impl Worker {
             self.peeks.take().into_iter().for_each(end);
         }
         mark
+    }
+
+    pub(super) fn note(
+        &mut self,
+        settings: &Values,
+        id: &str,
+        topic: &str,
+    ) -> Result<Reply, IoError> {
+        // A commit has no time limit of its own, so the coordinator has to be known before it.
+        self.peek(settings, id, topic)?;
+        let client = self.peeks.take().expect("it has just answered");
+        let noted = commit_note(&client.group, settings, id, topic);
+        end(client);
+        noted
     }
 
     pub(super) fn describe(&mut self, settings: Values, topic: &str) -> Result<Reply, IoError> {

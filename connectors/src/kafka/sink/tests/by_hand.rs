@@ -275,6 +275,7 @@ fn an_epoch_that_commits_while_a_mark_is_written_again_is_produced() {
 
 #[test]
 fn a_start_from_the_beginning_counts_anew() {
+    WRITES_AGAIN.set(true);
     let mut bench = Bench::ready();
     for (epoch, value) in [(1, "a"), (2, "b")] {
         bench.epoch(epoch, &[value]);
@@ -302,6 +303,7 @@ fn an_attempt_whose_calendar_is_behind_the_one_before_goes_on() {
 
 #[test]
 fn an_earlier_attempt_that_comes_late_takes_no_mark_away() {
+    WRITES_AGAIN.set(true);
     for produced in [false, true] {
         let mut bench = Bench::ready();
         bench.restart(&sink(), 3, &[]);
@@ -325,6 +327,9 @@ fn a_job_that_was_taken_back_by_hand_produces_what_it_does_from_there() {
     bench.commit(1);
     bench.epoch(2, &["b"]);
     bench.commit(2);
+    bench.restart(&sink(), 2, &first);
+    assert!(bench.failed().contains("up to epoch 2, but the job continues from an older"));
+    WRITES_AGAIN.set(true);
     bench.restart(&sink(), 2, &first);
     let pending = bench.epoch(2, &["c"]);
     bench.restart(&sink(), 3, &pending);
@@ -552,6 +557,7 @@ fn a_transaction_is_not_ended_while_a_segment_is_unheard_of() {
 
 #[test]
 fn a_job_that_was_taken_back_by_hand_does_not_go_on_behind_a_part() {
+    WRITES_AGAIN.set(true);
     let mut bench = Bench::new(&slow());
     bench.settle();
     let first = bench.epoch(1, &["a"]);

@@ -103,6 +103,27 @@ fn the_ids_and_marks_of_the_version_before_are_taken_over() {
 }
 
 #[test]
+fn a_start_without_state_is_refused_once_the_topic_has_output_of_the_job() {
+    let mut bench = Bench::ready();
+    bench.epoch(1, &[]);
+    bench.commit(1);
+    bench.restart(&sink(), 1, &[]);
+    bench.epoch(1, &["a"]);
+    bench.commit(1);
+    bench.restart(&sink(), 1, &[]);
+    assert!(bench.failed().contains("an earlier run has written to the topic `out`"));
+    bench.cluster.create("new", 1);
+    bench.restart(&crate::kafka::sink("model", "new"), 1, &[]);
+    assert!(bench.task.takes(), "{}", bench.failed());
+    WRITES_AGAIN.set(true);
+    bench.store.clear();
+    bench.restart(&sink(), 1, &[]);
+    bench.epoch(1, &["b"]);
+    bench.commit(1);
+    assert_eq!(bench.values(), ["a", "b"]);
+}
+
+#[test]
 fn two_apps_of_one_program_do_not_disturb_each_other() {
     let mut one = Bench::ready();
     let mut two = Bench { cluster: one.cluster.clone(), ..Bench::new(&sink()) };

@@ -27,6 +27,11 @@ use crate::kafka::pause::DENIED;
 
 const TOPIC: &str = "out";
 
+thread_local! {
+    /// The tasks that are opened from now on have the option `--write-again`.
+    static WRITES_AGAIN: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 type Pair = (String, String);
 
 /// Objects of the checkpoint store, by name.
@@ -88,7 +93,7 @@ impl Task {
         let folder = format!("output/sink-{index}/{}", attempt.0);
         let mut task = Self {
             writer: sink.sink(&SinkTask { app, name, index, parallelism, attempt }),
-            io: IoQueue::new(Token(0), folder, Epoch(0)),
+            io: IoQueue::new(Token(0), folder, Epoch(0)).writing_again(WRITES_AGAIN.get()),
             producers,
             calls: VecDeque::new(),
             objects: VecDeque::new(),

@@ -23,6 +23,15 @@ impl<T: Record, F: Faults> Transactional<T, F> {
                 return Err(self.fenced(number, &reason));
             }
             Some(mark) if mark.last() > id.highest() => {
+                if !id.is_foreign && !self.may_write_again {
+                    return Err(format!(
+                        "the topic `{}` has the job's output up to epoch {}, but the job continues \
+                         from an older checkpoint, so consumers would get records a second time. \
+                         Continue from its newest state, or add `--write-again`",
+                        id.topic,
+                        mark.last()
+                    ));
+                }
                 // A user has taken the job back to an earlier epoch. The epochs from there on were
                 // written before, with other content, so the mark has to go back too.
                 id.produced(u64::MAX);

@@ -23,6 +23,7 @@
 //! until nothing is left to do. So this request stays outstanding until the output of all committed
 //! epochs is in Kafka, and the state of a later epoch is not saved before.
 
+mod earlier;
 mod marks;
 mod refused;
 
@@ -45,6 +46,7 @@ use super::state::{SinkState, StateWriter};
 use crate::faults::{Fault, Faults};
 use crate::kit::sink::batches::segment_bytes;
 use crate::segment::{Segment, sizes};
+pub(super) use earlier::OutputNote;
 
 /// The mark is written again after this time even if there is no output, because brokers delete the
 /// offsets of idle groups: by default after seven days, before Kafka 2.0 after one.
@@ -74,6 +76,9 @@ pub(super) struct Transactional<T: Record, F: Faults> {
     /// The id of this task, then those of tasks that no longer exist, until their output is
     /// written.
     ids: Vec<Id>,
+    note: OutputNote,
+    /// The user accepts a topic that has output which the restored state does not know.
+    may_write_again: bool,
     /// The segments of the current epoch.
     segments: Vec<Segment>,
     /// The outstanding request, and its purpose.
@@ -88,6 +93,8 @@ pub(super) struct Transactional<T: Record, F: Faults> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RequestKind {
     Describe,
+    ReadNote,
+    WriteNote,
     /// Looks at the mark of another app.
     Peek(usize),
     Fence(usize),
@@ -111,6 +118,8 @@ impl<T: Record, F: Faults> Transactional<T, F> {
             cluster: None,
             sifts: false,
             ids: vec![own],
+            note: OutputNote::of(task),
+            may_write_again: false,
             segments: Vec::new(),
             outstanding: None,
             open: false,
@@ -138,6 +147,9 @@ impl<T: Record, F: Faults> Transactional<T, F> {
         pending: &[Pending],
         cx: &mut SinkContext<'_>,
     ) -> Result<(), String> {
+        self.may_write_again = cx.io.may_write_again();
+        let is_new_job = pending.is_empty() && cx.io.passed() == Epoch(0);
+        self.note.is_unchecked = is_new_job && self.index == 0 && !self.may_write_again;
         let mut others = Vec::new();
         let mut own = None;
         for state in pending {
@@ -360,6 +372,12 @@ impl<T: Record, F: Faults> Transactional<T, F> {
         if let Some(id) = first(|id| id.mark_read) {
             return Some(RequestKind::ReadMark(id));
         }
+        if self.note.is_unchecked {
+            return Some(RequestKind::ReadNote);
+        }
+        if self.note.is_due && self.ids.iter().all(|id| id.done == 0) {
+            return Some(RequestKind::WriteNote);
+        }
         let next = |(number, id): (usize, &Id)| match id.due() {
             Some(output) => Some(match output.segments.get(id.sent).filter(|_| !id.ending) {
                 Some(Segment { bytes: Some(_), .. }) => RequestKind::Send(number),
@@ -404,6 +422,14 @@ impl<T: Record, F: Faults> Transactional<T, F> {
         let mut body = Blob::default();
         let command = match kind {
             RequestKind::Describe => self.client.describe(),
+            RequestKind::ReadNote | RequestKind::WriteNote => {
+                let (settings, group, topic) =
+                    (self.client.values(), self.note.group.clone(), self.client.topic.clone());
+                match kind {
+                    RequestKind::ReadNote => Command::Peek { settings, id: group, topic },
+                    _ => Command::Note { settings, group, topic },
+                }
+            }
             RequestKind::Peek(id) => {
                 let id = &self.ids[id];
                 let (settings, name, topic) =
@@ -469,6 +495,11 @@ impl<T: Record, F: Faults> Transactional<T, F> {
                 }
                 self.check_cluster()?;
             }
+            (RequestKind::ReadNote, Reply::Mark(None)) => self.note.is_unchecked = false,
+            (RequestKind::ReadNote, Reply::Mark(Some(_))) => {
+                return Err(self.note.refusal(&self.client.topic));
+            }
+            (RequestKind::WriteNote, Reply::Done) => self.note.on_noted(cx.now),
             (RequestKind::Peek(id), Reply::Mark(mark)) => {
                 let id = &mut self.ids[id];
                 if !id.is_written_by(mark) {
@@ -532,7 +563,10 @@ impl<T: Record, F: Faults> Transactional<T, F> {
         }
         let producer = match kind {
             RequestKind::Fetch(_) => return self.client.retry_at(error, cx),
-            RequestKind::Describe | RequestKind::Peek(_) => None,
+            RequestKind::Describe
+            | RequestKind::ReadNote
+            | RequestKind::WriteNote
+            | RequestKind::Peek(_) => None,
             RequestKind::Fence(id)
             | RequestKind::ReadMark(id)
             | RequestKind::Send(id)
@@ -604,7 +638,11 @@ impl<T: Record, F: Faults> Transactional<T, F> {
     /// Called when a transaction is committed: with waiting output, with a part of it, or only with
     /// a mark.
     fn produced(&mut self, id: usize, now: Time) {
-        self.client.written(self.ids[id].sent > self.ids[id].done);
+        let has_records = self.ids[id].sent > self.ids[id].done;
+        self.client.written(has_records);
+        if has_records {
+            self.note.on_output(now);
+        }
         let own = self.client.topic.clone();
         let is_short = self.age(id, now) < self.timeout() / SHORT_PART;
         let id = &mut self.ids[id];
