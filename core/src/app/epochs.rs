@@ -38,7 +38,10 @@ impl<F: Faults> AppMaster<F> {
                         out.push(send(executor, Message::StartEpoch { term, start }));
                     }
                 }
-                CoordinatorStep::Append(collected) => self.append_epoch(collected, out),
+                CoordinatorStep::Append(collected) => match self.judge_version(&collected) {
+                    Ok(()) => self.append_epoch(collected, out),
+                    Err(failure) => return self.fail(failure, out),
+                },
                 CoordinatorStep::Committed(epoch) => {
                     self.broadcast(&Message::Committed { term, epoch }, out)
                 }

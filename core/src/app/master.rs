@@ -20,6 +20,7 @@ use super::merge::QuarantineMerger;
 use super::outcome::{Failure, Outcome};
 use super::pace::SourcePacing;
 use super::plan::{AppPlan, Guarantee, Placement};
+use super::probation::Probation;
 use super::regions::{LastMove, Region, regions};
 use super::replays::ReplayRequests;
 use super::savepoints::AppSavepoints;
@@ -65,6 +66,7 @@ pub struct AppMaster<F: Faults = NoFaults> {
     /// The last check of an app that has finished.
     pub(super) last_check: Option<LastCheck>,
     pub(super) shares: QuarantineShares,
+    pub(super) probation: Probation,
     pub(super) scaling: AppParallelism,
     /// None without a range of executors.
     pub(super) autoscaler: Option<Autoscaler>,
@@ -190,6 +192,7 @@ impl<F: Faults> AppMaster<F> {
             merger: QuarantineMerger::new(),
             last_check: None,
             shares: QuarantineShares::default(),
+            probation: Probation::default(),
             autoscaler: None,
             spreading: SpreadTimer::default(),
             inheritance: VersionHandover::default(),

@@ -27,6 +27,7 @@ mod notices;
 pub mod outcome;
 mod pace;
 mod previous_runs;
+mod probation;
 mod regions;
 mod replays;
 pub mod reports;

@@ -126,6 +126,20 @@ pub enum Failure {
         /// Why it has refused one of them.
         first: String,
     },
+    /// A processor of a new version has refused most of its first records.
+    #[error(
+        "`{uid}` has refused most of the first records of this version, {refused} of them. For \
+         example, {first}. Correct the job. If the records are to blame, read `.dead_letters()` or \
+         add `--on-bad-record keep`"
+    )]
+    RefusedOnProbation {
+        /// The processor.
+        uid: String,
+        /// How many records it has refused.
+        refused: u64,
+        /// Why it has refused one of them.
+        first: String,
+    },
     /// The input has ended, and the quarantine has records that the job has refused.
     #[error(
         "the job has written all its output, but its results lack records that it has refused, \

@@ -228,6 +228,7 @@ mod tests {
             app: AppId(7),
             app_term: AppTerm(2),
             wish: DesiredState::Run,
+            is_new_version: false,
             executors,
             waiting: String::new(),
             voters: BTreeMap::new(),

@@ -220,6 +220,7 @@ mod tests {
         let (spec, wish) = (spec(arguments, 2, 100), DesiredState::Run);
         let (outcome, app_master, restarts) = (None, None, 0);
         AppStatus {
+            is_on_probation: false,
             app,
             name,
             term,

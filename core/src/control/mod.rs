@@ -290,6 +290,8 @@ pub struct AppReport {
     pub committed: Epoch,
     /// Records that the sources had read up to that epoch. Epochs without records are not progress.
     pub records: u64,
+    /// True if it is a new version whose epochs have not shown yet that it works.
+    pub is_on_probation: bool,
     /// What the app master has found in the commit log. All later epochs are its own.
     pub found: FoundEpoch,
     /// What keeps the app from going on, for people; empty if nothing does.
@@ -329,6 +331,8 @@ pub struct AppOrders {
     pub app_term: AppTerm,
     /// What the user wants.
     pub wish: DesiredState,
+    /// True if a user has given it another program or other arguments than the app before had.
+    pub is_new_version: bool,
     /// The app's executors, except those that were given up.
     pub executors: BTreeMap<ExecutorId, Grant>,
     /// Why the app has fewer executors than it wants, in words; empty if it has all.
@@ -497,6 +501,8 @@ pub struct AppStatus {
     pub app_master: Option<Grant>,
     /// App masters and executors that have replaced others.
     pub restarts: u64,
+    /// See [`AppReport::is_on_probation`]. Only the leader knows it.
+    pub is_on_probation: bool,
 }
 
 /// What the masters know about the cluster.

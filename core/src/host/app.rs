@@ -345,6 +345,7 @@ impl<F: Faults> AppProcess<F> {
             match (from, message) {
                 (Peer::Node(_), ControlMessage::AppOrders(orders)) => {
                     let mut changes = Vec::new();
+                    self.app_master.set_new_version(orders.is_new_version);
                     self.reports.orders(orders, &mut changes);
                     changes.into_iter().for_each(|change| self.on_change(now, change, out));
                 }
@@ -487,7 +488,8 @@ impl<F: Faults> AppProcess<F> {
         let trouble = describe_trouble(warning.as_deref().map(shortened), failure);
         let (trouble, found) = (trouble.unwrap_or_default(), self.app_master.found());
         let demand = self.app_master.demand(now).map(Box::new);
-        let report = AppReport { records, found, trouble, demand, ..report };
+        let is_on_probation = self.app_master.is_on_probation();
+        let report = AppReport { records, is_on_probation, found, trouble, demand, ..report };
         self.tell_masters(now, &ControlMessage::AppReport(report), out);
     }
 

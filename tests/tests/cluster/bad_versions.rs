@@ -32,11 +32,9 @@ fn versions_with_defects_are_refused_or_taken_back_and_each_record_counts_once()
     let returned = update("record");
     returned.refused(&["before its first epoch", "SIGABRT", "`words` continues as app"]);
 
-    let refuses = update("refusal").ok();
-    assert!(refuses.out.contains("it has quarantined"), "{refuses:?}");
-    let _ = run("rollback", &[]).ok();
-    let replayed = run("quarantine", &["--replay"]).ok();
-    assert!(replayed.out.contains("records replayed"), "{replayed:?}");
+    update("refusal").refused(&["refused most of the first records", "`words` continues as app"]);
+    let quarantine = run("quarantine", &["--json"]).ok().out;
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&quarantine).unwrap()["records"], 0);
     let _ = run("stop", &[]).ok();
 
     let mut found = words::lines(&out);

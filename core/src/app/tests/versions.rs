@@ -3,15 +3,15 @@
 use alloc::collections::BTreeMap;
 use alloc::format;
 
-use super::scale::{Led, joined};
+use super::scale::{ALONE, Led, joined};
 use crate::app::epochs::FIRST_EPOCH_WAIT;
 use crate::app::plan::AppPlan;
 use crate::app::{AppTimer, Outcome};
 use crate::checkpoint::record::{EpochRecord, Record};
 use crate::control::{Address, FoundEpoch};
-use crate::id::{AppTerm, Epoch, ExecutorId};
+use crate::id::{AppTerm, Epoch, ExecutorId, TaskId};
 use crate::master::duties::TERMS_PER_APP;
-use crate::message::Input;
+use crate::message::{Input, QuarantineCount};
 use crate::time::{Duration, Time, millis, seconds};
 
 /// The plan of an app master of this term. Two executors run its tasks.
@@ -30,6 +30,42 @@ fn next_version(epoch_interval: Option<Duration>) -> Led {
 
 fn committed(led: &Led) -> Option<Epoch> {
     led.master.status(led.now).committed
+}
+
+/// Lets the source `alone` have read this many records at the next epoch, and have refused some
+/// since the last one.
+fn read(led: &mut Led, records: u64, refused: u64) {
+    let part = led.parts.entry(TaskId { processor: ALONE, index: 0 }).or_default();
+    part.records = records;
+    part.recent.refused = QuarantineCount { count: refused, first: Some("it is bad".into()) };
+    let before = committed(led);
+    while committed(led) == before && led.master.outcome().is_none() {
+        led.wait();
+    }
+}
+
+#[test]
+fn a_new_version_is_on_probation_until_it_has_accepted_most_of_its_records() {
+    let mut led = next_version(Some(seconds(1)));
+    led.master.set_new_version(true);
+    for (records, refused, is_on_probation) in [(0, 0, true), (1, 1, true), (9, 1, false)] {
+        read(&mut led, records, refused);
+        assert_eq!(led.master.is_on_probation(), is_on_probation, "after {records}");
+    }
+    read(&mut led, 99, 90);
+    assert_eq!(led.master.outcome(), None, "later, a burst of bad records does not stop it");
+}
+
+#[test]
+fn a_new_version_that_refuses_its_first_records_fails_and_leaves_them_to_the_one_before() {
+    for is_new_version in [true, false] {
+        let mut led = next_version(Some(seconds(1)));
+        led.master.set_new_version(is_new_version);
+        read(&mut led, 0, 0);
+        read(&mut led, 9, 5);
+        assert_eq!(led.master.outcome().is_some(), is_new_version);
+        assert_eq!(committed(&led), Some(Epoch(if is_new_version { 3 } else { 4 })));
+    }
 }
 
 #[test]

@@ -28,6 +28,7 @@ pub(super) struct LastReport {
     pub(super) found: FoundEpoch,
     pub(super) committed: Epoch,
     records: u64,
+    is_on_probation: bool,
     pub(super) outcome: Option<AppOutcome>,
     /// What keeps the app from going on; empty if nothing does.
     pub(super) trouble: String,
@@ -58,6 +59,7 @@ impl AppReports {
             lost,
             committed,
             records,
+            is_on_probation,
             found,
             trouble,
             demand,
@@ -110,6 +112,7 @@ impl AppReports {
             found,
             committed,
             records,
+            is_on_probation,
             outcome,
             trouble,
             demand: demand.map(|it| *it),
@@ -127,6 +130,11 @@ impl AppReports {
     /// The last committed epoch that was reported to this leader; 0 if none was.
     pub(super) fn heard_committed(&self, id: AppId) -> Epoch {
         self.0.get(&id).map_or(Epoch(0), |heard| heard.committed)
+    }
+
+    /// True if the app's epochs have not shown yet that it works, as far as this leader has heard.
+    pub(super) fn is_on_probation(&self, id: AppId) -> bool {
+        self.0.get(&id).is_some_and(|heard| heard.is_on_probation)
     }
 
     /// The records that an app had read up to this epoch; none before its first report.

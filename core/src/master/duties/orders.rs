@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use super::placement::UNPLACED;
 use super::versions::prepare::runs_on;
+use super::versions::update::is_new_version;
 use super::{AppReports, WaitReasons, WorkerReports};
 use crate::collect::CollectMap;
 use crate::control::{
@@ -169,6 +170,7 @@ impl OrderSender<'_> {
                     app: id,
                     app_term,
                     wish: DesiredState::Kill,
+                    is_new_version: false,
                     executors: BTreeMap::new(),
                     waiting: String::new(),
                     voters: BTreeMap::new(),
@@ -196,6 +198,7 @@ impl OrderSender<'_> {
             app: id,
             app_term,
             wish: app.wish.0,
+            is_new_version: is_new_version(app, self.state),
             executors: grants(self.workers, id, app),
             waiting: self.why_fewer(id, app),
             voters: BTreeMap::new(),

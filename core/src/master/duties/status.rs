@@ -32,6 +32,7 @@ impl<F: Faults> LeaderMemory<F> {
                 };
             }
             status.committed = self.apps.last_committed(id, app);
+            status.is_on_probation = self.apps.is_on_probation(id);
             if let (Some(grant), Some(master)) = (&mut status.app_master, &app.master) {
                 let master = master.get();
                 let process = ProcessId { app: id, role: Role::AppMaster(master.term) };
@@ -105,6 +106,7 @@ pub(in crate::master) fn status(id: AppId, app: &App) -> AppStatus {
         app_master: master
             .map(|place| Grant { worker: place.worker, state: ProcessState::Starting }),
         restarts: app.restarts(),
+        is_on_probation: false,
     }
 }
 

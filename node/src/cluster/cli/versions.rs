@@ -1,6 +1,6 @@
 //! Commands for the versions of an app.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -27,6 +27,8 @@ use crate::job::options::parse_tasks;
 const DIGITS: usize = 12;
 /// The user hears what an app waits for if it has not started after this time.
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(30);
+/// How long a command waits for the first records of a version whose first epoch has had none.
+const RECORDS_WAIT: Duration = Duration::from_secs(3);
 
 /// Another version of an app.
 #[derive(Args, Debug)]
@@ -314,7 +316,12 @@ pub(super) async fn first_epoch(
     may_refuse_more: bool,
 ) -> CliResult<(VersionInfo, String)> {
     let Submitted { app, name, .. } = new;
-    let has_started = |it: &VersionInfo| it.app == *app && (it.worked || it.state.has_ended());
+    let first_commit = OnceCell::new();
+    let has_started = |it: &VersionInfo| {
+        let waited = || first_commit.get_or_init(Instant::now).elapsed();
+        let is_proven = || it.worked && (!it.on_probation || waited() >= RECORDS_WAIT);
+        it.app == *app && (it.state.has_ended() || is_proven())
+    };
     let versions = path(&app.to_string()) + "/versions";
     let (began, is_told) = (Instant::now(), Cell::new(false));
     let is_decided = |all: &Vec<VersionInfo>| {
@@ -332,7 +339,7 @@ pub(super) async fn first_epoch(
         with_hint(error, &hint)
     })?;
     let version = all.iter().find(|it| it.app == *app).expect("it was just seen");
-    if version.worked || version.state == AppState::Finished {
+    if version.worked && version.state != AppState::Failed || version.state == AppState::Finished {
         let mut refused = String::new();
         if may_refuse_more {
             let quarantine = path(&app.to_string()) + "/quarantine";
@@ -351,7 +358,13 @@ fn success(name: &str, version: &VersionInfo) -> String {
     let VersionInfo { app, worked, committed, .. } = version;
     if *worked {
         let epoch = count(*committed);
-        return format!("`{name}` continues as app {app}, which has committed epoch {epoch}");
+        let probation = match version.on_probation {
+            true => "; it has accepted no records yet, so it stays on probation",
+            false => "",
+        };
+        return format!(
+            "`{name}` continues as app {app}, which has committed epoch {epoch}{probation}"
+        );
     }
     format!("`{name}` had finished before app {app} could begin, so nothing is left to do")
 }
@@ -368,7 +381,6 @@ async fn inherited_epoch(client: &Client, new: u64, all: &[VersionInfo]) -> u64 
 }
 
 /// Says how many records a new version has quarantined after the epoch `before`, if there are any.
-/// Gear takes a version that refuses every record for one that works.
 fn refused(new: u64, before: u64, found: &QuarantineSummary) -> String {
     let own = found.objects.iter().filter(|it| it.epoch > before);
     let records: u64 = own.map(|it| it.records).sum();
@@ -404,10 +416,11 @@ fn delay(name: &str, new: u64, all: &[VersionInfo]) -> String {
     }
 }
 
-/// Says why a new version has ended before its first epoch, and what runs now.
+/// Says why a new version has ended before it has worked, and what runs now.
 fn failure(name: &str, version: &VersionInfo, all: &[VersionInfo]) -> String {
     let app = version.app;
-    let mut text = format!("app {app} has {} before its first epoch", past(version.state));
+    let when = if version.worked { "at its first records" } else { "before its first epoch" };
+    let mut text = format!("app {app} has {} {when}", past(version.state));
     if !version.reason.is_empty() {
         text.push_str(&format!(": {}", version.reason));
     }

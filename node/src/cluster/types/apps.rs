@@ -94,6 +94,9 @@ pub(crate) struct VersionInfo {
     pub committed: u64,
     /// True if it has committed an epoch of its own.
     pub worked: bool,
+    /// True if it is new, and has not committed records yet, most of them accepted. If it fails
+    /// now, the version before runs again.
+    pub on_probation: bool,
 }
 
 /// What was submitted.

@@ -116,6 +116,7 @@ impl Led {
             (*id, Grant { worker: MASTERS, state })
         };
         AppOrders {
+            is_new_version: false,
             term: MasterTerm(1),
             number: self.orders,
             app: super::APP,

@@ -35,11 +35,29 @@ impl<'a> VersionIndex<'a> {
     /// The version to which the masters return if the app fails now; none if the app is not on
     /// trial.
     pub(super) fn fallback(&self, id: AppId, app: &App, change: &StateChange) -> Option<AppId> {
-        if app.submission().after.is_none() || !self.state.has_done(app.submission().request) {
-            return None;
-        }
-        let earlier = self.earlier(id, app, change);
+        let earlier = self.replaced(id, app, change)?;
         earlier.worked.filter(|_| self.committed(id, change) <= earlier.epoch)
+    }
+
+    /// As [`Self::fallback`], also for an app whose epochs have had no records that it accepts. No
+    /// room is reserved for this return, because an idle app can be on probation for days.
+    pub(super) fn return_target(
+        &self,
+        id: AppId,
+        app: &App,
+        change: &StateChange,
+    ) -> Option<AppId> {
+        match self.apps.is_on_probation(id) {
+            true => self.replaced(id, app, change)?.worked,
+            false => self.fallback(id, app, change),
+        }
+    }
+
+    /// What the versions before an app have left, if it has replaced one that ran.
+    fn replaced(&self, id: AppId, app: &App, change: &StateChange) -> Option<EarlierVersions> {
+        let submission = app.submission();
+        let has_replaced = submission.after.is_some() && self.state.has_done(submission.request);
+        has_replaced.then(|| self.earlier(id, app, change))
     }
 
     /// Whether the app has committed an epoch that no version before it had.

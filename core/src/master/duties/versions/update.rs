@@ -1,5 +1,5 @@
-//! Apps that replace another version of their job. If such an app fails before it has committed an
-//! epoch, the masters return to the last version that worked: they run it again, as a new app.
+//! Apps that replace another version of their job. If such an app fails before it has committed
+//! records, the masters return to the last version that worked: they run it again, as a new app.
 
 use alloc::format;
 use alloc::string::String;
@@ -166,7 +166,7 @@ pub(in crate::master::duties) fn most_failures(
 }
 
 /// Runs the last version that worked again, for each new version that fails with this change before
-/// it has committed an epoch. Both are one change, so this happens once, whichever master leads.
+/// it has committed records. Both are one change, so this happens once, whichever master leads.
 pub(in crate::master::duties) fn return_from_failed<F: Faults>(
     view: &LeaderView<'_>,
     change: &mut StateChange,
@@ -186,7 +186,7 @@ pub(in crate::master::duties) fn return_from_failed<F: Faults>(
             change.notice(Level::Warning, text);
             continue;
         }
-        let Some(mut before) = view.versions.fallback(id, app, change) else { continue };
+        let Some(mut before) = view.versions.return_target(id, app, change) else { continue };
         // If its user has asked it to end, nothing else is to run. If the next version waits
         // already, the masters return from that one if it fails as well.
         let is_followed = successor(id, app, view.state, change).is_some() && !returns_twice;
@@ -208,8 +208,22 @@ pub(in crate::master::duties) fn return_from_failed<F: Faults>(
             }
             reply => unreachable!("an app is accepted or refused, not {reply:?}"),
         };
-        change.notice(level, format!("{id} has failed before its first epoch; {text}"));
+        let when = match view.versions.has_worked(id, app, change) {
+            true => "at its first records",
+            false => "before its first epoch",
+        };
+        change.notice(level, format!("{id} has failed {when}; {text}"));
     }
+}
+
+/// True if a user has given an app another program or other arguments than the one before had.
+/// Numbers of tasks do not count.
+pub(in crate::master::duties) fn is_new_version(app: &App, state: &State) -> bool {
+    let Some(before) = app.submission().after.and_then(|it| state.app(it)) else { return false };
+    let arguments =
+        |it: &App| JobArguments::parse(it.spec().job_arguments()).without_consents().without_size();
+    app.submission().request != return_request(before.submission().request)
+        && (app.spec().binary != before.spec().binary || arguments(app) != arguments(before))
 }
 
 /// The id under which the masters admit the version that returns after a failed update. It follows

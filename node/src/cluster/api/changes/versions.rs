@@ -153,16 +153,27 @@ pub(crate) async fn versions(
     let app = shown_as_scaled(&api, api.app(&app).await?).await;
     let (all, _) = api.apps().await?;
     let info = |Version { status, spec, worked, .. }: Version<'_>| {
+        let on_probation = status.is_on_probation;
         let AppSummary { app, state, reason, committed, .. } = AppSummary::from(status);
         let AppSpec { binary, arguments, executors, .. } = spec;
         let (binary, arguments) = (hex(&binary), shown_arguments(arguments, &user));
-        VersionInfo { app, binary, arguments, executors, state, reason, committed, worked }
+        VersionInfo {
+            app,
+            binary,
+            arguments,
+            executors,
+            state,
+            reason,
+            committed,
+            worked,
+            on_probation,
+        }
     };
     Ok(Json(Versions::of(&app, &all).all.into_iter().map(info).collect()))
 }
 
 /// Replaces an app by another version, which continues from its last epoch under a new number. If
-/// the new version fails before it has committed an epoch, the last one that worked runs again.
+/// the new version fails before it has committed records, the last one that worked runs again.
 /// With `only`, the executors of a running app and some of their tasks run on.
 #[utoipa::path(post, path = "/apps/{app}/update", tag = TAG, request_body = UpdateRequest,
     params(("app" = String, Path), ("idempotency-key" = Option<String>, Header)),

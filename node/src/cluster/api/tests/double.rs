@@ -170,6 +170,7 @@ impl Double {
 
 fn status(app: AppId, name: &str) -> AppStatus {
     AppStatus {
+        is_on_probation: false,
         app,
         name: name.into(),
         term: AppTerm(2),

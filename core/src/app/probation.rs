@@ -1,0 +1,97 @@
+//! A new version of a job has worked only when it has committed records, most of them accepted.
+//!
+//! Until then it is on *probation*: if it fails, the masters return to the version before. And it
+//! fails in place of the commit of an epoch in which it has refused most records, so the version
+//! before gets these records.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+
+use super::master::AppMaster;
+use super::outcome::Failure;
+use crate::checkpoint::coordinator::CollectedEpoch;
+use crate::fault::Faults;
+use crate::id::ProcessorId;
+use crate::message::RecentQuarantine;
+
+/// Fewer refused records than this say nothing about a version: any version meets bad ones.
+const REFUSED_MIN: u64 = 5;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Probation {
+    /// The masters say that the app has another program or other arguments than the one before.
+    is_new_version: bool,
+    /// The records of each processor in this version; none unless the probation is under way.
+    counts: Option<BTreeMap<ProcessorId, VersionCounts>>,
+    has_passed: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+struct VersionCounts {
+    input: u64,
+    refused: u64,
+    /// Why the processor has refused one of them.
+    first: Option<String>,
+}
+
+impl VersionCounts {
+    const fn is_mostly_refused(&self) -> bool {
+        2 * self.refused > self.input
+    }
+}
+
+impl<F: Faults> AppMaster<F> {
+    /// Takes what the masters' orders say about the app.
+    pub(crate) const fn set_new_version(&mut self, is_new_version: bool) {
+        self.probation.is_new_version = is_new_version;
+    }
+
+    /// True if the app has committed epochs, but has not shown that it works.
+    pub(crate) fn is_on_probation(&self) -> bool {
+        self.probation.counts.is_some()
+    }
+
+    /// Takes the counts of a task's snapshot.
+    pub(super) fn count_for_probation(&mut self, processor: ProcessorId, new: &RecentQuarantine) {
+        let Probation { is_new_version, has_passed, .. } = self.probation;
+        if is_new_version && !has_passed && self.has_inherited_last_epoch() {
+            self.probation.counts.get_or_insert_default();
+        }
+        let Some(counts) = &mut self.probation.counts else { return };
+        let counts = counts.entry(processor).or_default();
+        counts.input += new.input;
+        if !self.plan.keep_refused {
+            counts.refused += new.refused.count;
+            counts.first = counts.first.take().or_else(|| new.refused.first.clone());
+        }
+    }
+
+    /// Ends the probation if this epoch shows that the version works.
+    ///
+    /// # Errors
+    /// If it shows that the version does not work. The epoch must not commit then.
+    pub(super) fn judge_version(&mut self, epoch: &CollectedEpoch) -> Result<(), Failure> {
+        let last = self.run.as_ref().and_then(|run| run.last.as_deref());
+        let Some((counts, last)) = self.probation.counts.as_mut().zip(last) else { return Ok(()) };
+        for source in self.plan.processors.iter().filter(|it| it.source) {
+            let now = epoch.tasks.iter().filter(|(task, _)| task.processor == source.id);
+            let before = last.tasks.iter().filter(|(key, _)| key.uid == source.uid);
+            let now: u64 = now.map(|(_, it)| it.records).sum();
+            let read = now.saturating_sub(before.map(|(_, it)| it.records).sum());
+            counts.entry(source.id).or_default().input += read;
+        }
+        let doubted = counts.iter().filter(|(_, it)| it.is_mostly_refused());
+        match doubted.max_by_key(|(_, it)| it.refused) {
+            Some((id, it)) if it.refused >= REFUSED_MIN => Err(Failure::RefusedOnProbation {
+                uid: self.plan.processor(*id).map(|it| it.uid.clone()).unwrap_or_default(),
+                refused: it.refused,
+                first: it.first.clone().unwrap_or_default(),
+            }),
+            None if counts.values().any(|it| it.input > 0) => {
+                (self.probation.counts, self.probation.has_passed) = (None, true);
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}
