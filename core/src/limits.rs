@@ -212,12 +212,9 @@ pub(crate) const QUESTION_RETRIES_DEFAULT: u32 = 3;
 pub const QUESTION_BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// Longest wait before a request is repeated.
 pub const QUESTION_BACKOFF_MAX: Duration = Duration::from_secs(10);
-/// The longest time for which a record waits for a service that answers no request at all. Its
-/// tries do not count meanwhile, because the record is not to blame.
-pub(crate) const SERVICE_SILENT_MAX: Duration = Duration::from_secs(3_600);
-/// The same for all records together at the end of the input. The last records may all be ones that
-/// the service refuses, and the end of the job waits for them.
-pub(crate) const SERVICE_SILENT_MAX_AT_END: Duration = Duration::from_secs(30);
+/// How long the last records of the input wait for a service that answers no request. They may all
+/// be ones that the service refuses, and the end of the job waits for them.
+pub const SERVICE_SILENT_MAX_AT_END: Duration = Duration::from_secs(30);
 /// Bytes of the records that a task holds until a service has answered: as much as the largest
 /// window of a channel. Then it takes no further ones.
 pub const ASKED_BYTES_MAX: usize = CHANNEL_WINDOW_BYTES_MAX;

@@ -107,8 +107,8 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
     /// times, with growing pauses. Then the record is quarantined, or goes to
     /// [`Self::dead_letters`].
     ///
-    /// While all requests fail, records are not quarantined, but wait for the service. So if it
-    /// knows nothing of a record, return `Ok(None)` and not an error.
+    /// A record is quarantined only if the service has answered another one meanwhile. Otherwise
+    /// it waits. So if the service knows nothing of a record, return `Ok(None)` and not an error.
     ///
     /// After a crash, the service is asked again about the records that had no answer when the last
     /// epoch was taken, so it is asked at least once about each record. Each record has one answer

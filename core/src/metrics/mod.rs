@@ -37,7 +37,7 @@ pub(crate) const RESPONSE_TIME: &str = "response_time_microseconds";
 /// For how long its service has given no response, if it seems to be down.
 pub const SERVICE_SILENCE: &str = "service_silence_microseconds";
 /// The records that such an operator holds.
-pub(crate) const WAITING_RECORDS: &str = "waiting_records";
+pub const WAITING_RECORDS: &str = "waiting_records";
 /// Its requests that are under way.
 pub(crate) const OPEN_REQUESTS: &str = "open_questions";
 /// Its requests that the service has answered.

@@ -171,9 +171,8 @@ fn with_other_tasks_each_record_is_asked_about_by_one_of_them() {
 fn a_question_is_repeated_with_growing_pauses_and_then_its_record_is_quarantined() {
     let mut rig = in_order().task("a", 1);
     give(&mut rig, &[13, 2]);
-    reply(&mut rig, 1);
     for (failures, pause) in [(1, 100), (2, 200), (3, 400)] {
-        reply(&mut rig, 0);
+        (0..rig.asked.len()).for_each(|_| reply(&mut rig, 0));
         assert!(rig.asked.is_empty());
         assert_eq!(rig.turn(), StepOutcome::Waits(Some(rig.now + millis(pause))));
         rig.now = rig.now + millis(pause);
@@ -219,8 +218,7 @@ fn the_user_is_told_when_a_service_fails_for_all() {
     give(&mut rig, &[13; 30]);
     (0..30).for_each(|_| reply(&mut rig, 0));
     assert_eq!(rig.notices.len(), 1, "{:?}", rig.notices);
-    let told = "it is thirteen; records wait here until the service answers, each for about 60 \
-                minutes at most, or 30 seconds at the end of the input";
+    let told = "it is thirteen; records wait here until the service answers, or for 30 seconds";
     assert!(rig.notices[0].contains(told), "{:?}", rig.notices);
 }
 
@@ -327,40 +325,46 @@ fn without_retries(at_once: usize) -> Rig {
 }
 
 #[test]
-fn a_record_waits_for_a_silent_service_for_an_hour() {
-    let mut rig = without_retries(100);
-    give(&mut rig, &[1; 20]);
-    // The first 19 are given up, and the last one waits.
-    fail(&mut rig);
-    let again = |rig: &mut Rig| {
-        wait(rig, seconds(10));
-        assert_eq!(asked(rig), [1]);
-        fail(rig);
-    };
-    (0..359).for_each(|_| again(&mut rig));
-    assert_eq!(refused(&mut rig, 1), 19);
-    again(&mut rig);
-    assert_eq!(refused(&mut rig, 2), 20);
+fn an_outage_of_any_length_quarantines_none_of_the_few_records_of_a_quiet_job() {
+    for rounds in [4, 1_000] {
+        let mut rig = in_order().task("a", 1);
+        give(&mut rig, &[1, 2]);
+        for _ in 0..rounds {
+            fail(&mut rig);
+            wait(&mut rig, seconds(10));
+        }
+        assert!(matches!(&rig.notices[..], [it] if it.contains("records wait here")));
+        (0..2).for_each(|_| reply(&mut rig, 0));
+        assert_eq!((numbers(&mut rig), refused(&mut rig, 1)), (vec![2, 4], 0));
+    }
 }
 
 #[test]
-fn the_end_of_a_job_waits_for_a_silent_service_for_half_a_minute() {
-    let mut rig = without_retries(1);
-    give(&mut rig, &[1; 25]);
-    rig.end();
-    let fail_all = |rig: &mut Rig| {
-        while !rig.asked.is_empty() {
-            fail(rig);
+fn a_lone_record_that_the_service_refuses_goes_when_it_has_answered_the_next_one() {
+    let mut rig = without_retries(100);
+    give(&mut rig, &[13]);
+    reply(&mut rig, 0);
+    give(&mut rig, &[2]);
+    reply(&mut rig, 0);
+    wait(&mut rig, seconds(1));
+    reply(&mut rig, 0);
+    assert_eq!((numbers(&mut rig), refused(&mut rig, 1)), (vec![4], 1));
+}
+
+#[test]
+fn at_the_end_few_records_without_an_answer_are_quarantined_and_many_fail_the_job() {
+    for (records, fails) in [(19, false), (20, true)] {
+        let mut rig = without_retries(100);
+        give(&mut rig, &vec![1; records]);
+        rig.end();
+        for second in [0, 10, 20] {
+            fail(&mut rig);
+            assert!(rig.finished.is_none(), "it waits {second} s after the end");
+            wait(&mut rig, seconds(10));
         }
-    };
-    for second in [0, 10, 20] {
-        fail_all(&mut rig);
-        assert!(rig.finished.is_none(), "it waits {second} s after the end");
-        wait(&mut rig, seconds(10));
+        fail_first(if fails { 1 } else { records }, &mut rig);
+        assert_eq!((rig.finished.is_none(), rig.failed.is_some()), (fails, fails));
     }
-    // All records that are left have waited together, although each was asked about on its own.
-    fail_all(&mut rig);
-    assert!(rig.finished.is_some());
 }
 
 #[test]
@@ -373,9 +377,8 @@ fn a_question_that_was_asked_while_the_service_was_silent_does_not_count() {
     reply(&mut rig, 0);
     fail(&mut rig);
     wait(&mut rig, seconds(10));
-    (0..5).for_each(|_| reply(&mut rig, 0));
-    assert_eq!(numbers(&mut rig), [2; 6]);
-    assert_eq!(refused(&mut rig, 1), 19);
+    (0..24).for_each(|_| reply(&mut rig, 0));
+    assert_eq!((numbers(&mut rig), refused(&mut rig, 1)), (vec![2; 25], 0));
 }
 
 #[test]
@@ -416,7 +419,7 @@ fn a_known_answer_shows_whether_a_silent_service_works() {
     reply(&mut rig, 0);
     // The service works, so the records that wait are to blame.
     wait(&mut rig, seconds(10));
-    (0..6).for_each(|_| reply(&mut rig, 0));
+    (0..25).for_each(|_| reply(&mut rig, 0));
     let pairs: Vec<_> = rig.records::<(u64, u64)>(0).into_iter().map(|(_, pair)| pair).collect();
     assert_eq!(pairs, [(1, 2), (101, 2), (201, 2), (301, 2)]);
     assert_eq!(refused(&mut rig, 1), 25);

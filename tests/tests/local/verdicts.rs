@@ -133,6 +133,15 @@ fn a_test_fails_whose_job_refuses_records_unless_it_expects_them() {
     assert_eq!(looks.quarantined().len(), 1);
 }
 
+#[test]
+fn a_test_fails_whose_job_still_waits_for_a_service() {
+    let fails = job!(|numbers| numbers.ask("user", async |_| Err::<u64, _>("it is away")));
+    let setup = || Harness::setup(fails).pushed_input("in", &pushed(3));
+    let message = failure(|| setup().start().unwrap().run());
+    assert_says(&message, "a record still waits in `user`", &["it is away"]);
+    setup().on_bad_record(BadRecord::Keep).start().unwrap().run();
+}
+
 fn pushed(number: u64) -> Input<u64> {
     let input = Input::new();
     input.push(number, EventTime::MIN);

@@ -20,8 +20,11 @@ use gear_core::executor::{Activity, Executor};
 use gear_core::flow::chain::push::Quarantined;
 use gear_core::flow::outputs::observer::observe_tasks;
 use gear_core::id::{Epoch, ExecutorId, ProcessorId, TaskId};
-use gear_core::limits::{EPOCH_INTERVAL_DEFAULT, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN};
+use gear_core::limits::{
+    EPOCH_INTERVAL_DEFAULT, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN, SERVICE_SILENT_MAX_AT_END,
+};
 use gear_core::message::Input;
+use gear_core::metrics::WAITING_RECORDS;
 use gear_core::stand_in::{ErasedType, Recording};
 use gear_core::task::{Figures, World, decode_quarantine};
 use gear_core::time::{Duration, EventTime, Time, WallTime};
@@ -79,6 +82,10 @@ pub struct Harness {
     has_looked: Cell<bool>,
     /// How much time has to pass until a request is retried whose function has panicked.
     skipped_backoff: Option<Duration>,
+    /// The operator and the reason of the last request that has failed.
+    failed_request: Option<(Arc<str>, String)>,
+    /// True once the time has been skipped for which the last records wait for a service.
+    has_skipped_silence: bool,
 }
 
 impl Drop for Harness {
@@ -89,6 +96,15 @@ impl Drop for Harness {
             panic!(
                 "{refused}\n  if the test expects bad records, look at `quarantined()` after an \
                  epoch, or add .on_bad_record(BadRecord::Keep)"
+            );
+        }
+        if let Some((operator, reason)) = self.failed_request.take().filter(|_| !is_told) {
+            let figures = self.executor.task_figures().into_values().flat_map(|it| it.connector);
+            let mut own = figures.filter(|it| *it.of == *operator && it.name == WAITING_RECORDS);
+            assert!(
+                own.all(|it| it.value == 0),
+                "a record still waits in `{operator}`, because its request has failed: {reason}\n  \
+                 call `advance` until it is retried, or add .on_bad_record(BadRecord::Keep)"
             );
         }
         if let Some(panic) =
@@ -230,6 +246,8 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
             expects_bad_records: Cell::new(self.expects_bad_records),
             has_looked: Cell::new(false),
             skipped_backoff: None,
+            failed_request: None,
+            has_skipped_silence: false,
         };
         harness.begin()?;
         Ok(harness)
@@ -516,7 +534,14 @@ impl Harness {
         let pause = (!question.is_last).then_some(backoff.pause(question.failures));
         let operator = Arc::clone(&question.operator);
         let answer = self.requests.wait(task, question);
+        if let Err(error) = &answer {
+            self.failed_request = Some((Arc::clone(&operator), error.reason.clone()));
+        }
         if let Some(panic) = answer.as_ref().err().and_then(|it| JobPanic::take(&it.reason)) {
+            let is_first = |skipped: &mut bool| !std::mem::replace(skipped, true);
+            let pause = pause.or_else(|| {
+                is_first(&mut self.has_skipped_silence).then_some(SERVICE_SILENT_MAX_AT_END)
+            });
             self.skipped_backoff = self.skipped_backoff.max(pause.filter(|_| self.is_strict()));
             self.refused.add_request(&operator, panic.clone());
             panic.resume();

@@ -5,6 +5,7 @@
 //! once about each record, and each record continues once.
 
 mod flow_control;
+mod held;
 mod remembered;
 mod requests;
 
@@ -339,7 +340,7 @@ impl<T: Record, O: Record, P: Push<O>> Logic for AskLogic<T, O, P> {
         result: Result<Vec<u8>, IoError>,
         cx: &mut Cx<'_>,
     ) -> Result<Answered, String> {
-        Ok(self.requests.answered(token, result, cx.now, cx.io))
+        self.requests.answered(token, result, cx.now, cx.io)
     }
 
     fn state_bytes(&self) -> usize {

@@ -11,19 +11,18 @@ use core::ops::Range;
 
 use super::AskConfig;
 use super::flow_control::FlowControl;
+use super::held::{AskedRecord, ExtraTries, HeldRecord};
 use super::remembered::AnswerCache;
-use crate::api::conversion::{Conversion, StoredType};
 use crate::api::key::Key as _;
-use crate::api::record::{Malformed, Record};
+use crate::api::record::Record;
 use crate::api::sink::{Answered, IoQueue};
-use crate::api::state::State;
 use crate::backoff::Backoff;
 use crate::flow::logic::{SnapshotOrder, SnapshotOutline};
 use crate::flow::state::saved::{begin_table_snapshot, restore};
 use crate::flow::state::{EntryId, SnapshotReader, SnapshotWriter, Table};
 use crate::id::{Epoch, Token};
 use crate::limits::{
-    ASKED_BYTES_BEFORE_BARRIER_MAX, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN, SERVICE_SILENT_MAX,
+    ASKED_BYTES_BEFORE_BARRIER_MAX, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN,
     SERVICE_SILENT_MAX_AT_END,
 };
 use crate::metrics::{REQUESTS_BUSY, RESPONSE_TIME, SERVICE_SILENCE};
@@ -38,97 +37,13 @@ const OVERHEAD: usize = 256;
 const WATERMARKS_MAX: usize = 64;
 /// When this many requests in a row have failed, the service may be down, and the user is told.
 const FAILED_IN_A_ROW: u32 = 20;
-/// How many further tries a record gets while a service that answers also refuses other records.
-const OVERLOAD_TRIES: u8 = 3;
+/// If the input ends with this many records without an answer, the service is to blame.
+const UNANSWERED_MAX: usize = 20;
+/// The advice for a service whose errors are its answers.
+const NO_RESULT: &str = "If this error says that the service knows nothing of a record, let the \
+                         function return `Ok(None)` instead";
 /// The shortest pause of a request that waits for a silent service.
 const SILENT_PAUSE_MIN: Duration = Duration::from_secs(1);
-
-/// A record about which a service is asked.
-pub(super) struct AskedRecord<T> {
-    at: EventTime,
-    bytes: Blob,
-    types: PhantomData<fn() -> T>,
-}
-
-impl<T> Clone for AskedRecord<T> {
-    fn clone(&self) -> Self {
-        Self { at: self.at, bytes: self.bytes.clone(), types: PhantomData }
-    }
-}
-
-// Its bytes are shared with the held record, and counted there.
-impl<T: Record> State for AskedRecord<T> {
-    fn save(&self, out: &mut Vec<u8>) {
-        EventTime::encode(&self.at, out);
-        out.extend_from_slice(&self.bytes);
-    }
-
-    fn load(input: &mut &[u8]) -> Result<Self, Malformed> {
-        let at = EventTime::decode(input)?;
-        let before = *input;
-        T::decode(input)?;
-        let bytes = before[..before.len() - input.len()].to_vec();
-        Ok(Self { at, bytes: bytes.into(), types: PhantomData })
-    }
-
-    fn state_name(out: &mut String) {
-        <(EventTime, T)>::type_name(out);
-    }
-
-    fn state_fields(out: &mut String) {
-        <(EventTime, T)>::type_fields(out);
-    }
-
-    fn stored_state(stored: &mut StoredType<'_>) -> Option<Conversion> {
-        <(EventTime, T)>::stored_type(stored)
-    }
-}
-
-/// A record that has not continued yet.
-struct HeldRecord<T> {
-    record: AskedRecord<T>,
-    /// Its place in the table, if a snapshot has it.
-    saved: Option<EntryId>,
-    /// The watermark must not pass this time before the record continues.
-    floor: EventTime,
-    /// The input channel from which it came; 0 after a restart.
-    channel: u32,
-    /// The answer, or why the last request has failed.
-    answer: Option<Result<Blob, String>>,
-    extra: ExtraTries,
-}
-
-/// What a record has got after its tries were used up.
-#[derive(Default)]
-struct ExtraTries {
-    /// When it first waited for a silent service.
-    put_off: Option<Time>,
-    /// How many answers the service had given when the record gave way to others.
-    gave_way: Option<u64>,
-    /// Its tries because the service was overloaded.
-    in_overload: u8,
-}
-
-impl ExtraTries {
-    /// True if the next try decides, because the service has shown that it works.
-    fn is_last(&self, answers: u64) -> bool {
-        self.in_overload > 0 || self.gave_way.is_some_and(|it| it < answers)
-    }
-
-    /// False if the service has answered since the record first gave way.
-    fn give_way(&mut self, answers: u64) -> bool {
-        self.put_off.is_none() && *self.gave_way.get_or_insert(answers) == answers
-    }
-
-    /// False if these tries are used up too.
-    fn try_in_overload(&mut self, answers: u64) -> bool {
-        let has_try = self.in_overload < OVERLOAD_TRIES;
-        if has_try {
-            (self.in_overload, self.gave_way) = (self.in_overload + 1, Some(answers));
-        }
-        has_try
-    }
-}
 
 /// A request under way.
 struct OpenQuestion {
@@ -197,8 +112,10 @@ pub(super) struct AskRequests<T: Record> {
     works_since: Time,
     /// When the input ended.
     ended_at: Option<Time>,
-    /// How long a record waits for a service that answers nothing.
-    patience: Duration,
+    /// False if a record does not wait for a service that answers nothing.
+    is_patient: bool,
+    /// True if the user knows that requests have failed since the last answer.
+    has_warned: bool,
     /// When a request with a known answer was last sent, to find out whether the service works.
     checked: Time,
     /// True if the job runs at most once: then nothing is asked again.
@@ -235,7 +152,8 @@ impl<T: Record> AskRequests<T> {
             failing_since: Time::ZERO,
             works_since: Time::ZERO,
             ended_at: None,
-            patience: SERVICE_SILENT_MAX,
+            is_patient: true,
+            has_warned: false,
             checked: Time::ZERO,
             at_most_once: false,
         }
@@ -248,12 +166,11 @@ impl<T: Record> AskRequests<T> {
     /// The job reads the records that are refused. For some jobs, an error is the answer that there
     /// is nothing to find, so a record does not wait after its last try.
     pub(super) const fn refuse_at_once(&mut self) {
-        self.patience = Duration::ZERO;
+        self.is_patient = false;
     }
 
     /// The input has ended. No further record can show that the service works.
-    pub(super) fn end(&mut self, now: Time) {
-        self.patience = self.patience.min(SERVICE_SILENT_MAX_AT_END);
+    pub(super) const fn end(&mut self, now: Time) {
         self.ended_at = Some(now);
     }
 
@@ -276,7 +193,7 @@ impl<T: Record> AskRequests<T> {
     pub(super) fn service_times(&self, now: Time) -> [(&'static str, Duration); 3] {
         let open = self.asked.len();
         let is_failing = self.failed_in_a_row as usize >= open.clamp(2, FAILED_IN_A_ROW as usize);
-        let waits = open > 0 && !self.patience.is_zero();
+        let waits = open > 0 && self.is_patient;
         [
             (REQUESTS_BUSY, self.flow.busy_until(now, open)),
             (RESPONSE_TIME, self.flow.response_time()),
@@ -407,7 +324,7 @@ impl<T: Record> AskRequests<T> {
 
     /// True if the service may be down, and records wait for it.
     const fn is_silent(&self) -> bool {
-        self.failed_in_a_row >= FAILED_IN_A_ROW && !self.patience.is_zero()
+        self.failed_in_a_row >= FAILED_IN_A_ROW && self.is_patient
     }
 
     /// True if a request with a known answer should be sent all the same. It may be the only one
@@ -420,22 +337,23 @@ impl<T: Record> AskRequests<T> {
         is_due
     }
 
-    /// An answer has come, or a request has failed. If it is repeated, it stays under way.
+    /// An answer has come, or a request has failed. If it is repeated, it stays under way. The
+    /// error says that the service was down at the end of the input.
     pub(super) fn answered(
         &mut self,
         token: Token,
         result: Result<Vec<u8>, IoError>,
         now: Time,
         io: &mut IoQueue,
-    ) -> Answered {
+    ) -> Result<Answered, String> {
         self.flow.on_request(now, self.asked.len());
-        let Some(mut open) = self.asked.remove(&token) else { return Answered::Done };
+        let Some(mut open) = self.asked.remove(&token) else { return Ok(Answered::Done) };
         let reason = match result {
             Ok(answer) => {
                 let answer = Blob::from(answer);
                 self.flow.on_answer(now, now.since(open.asked_at), self.is_silent());
                 self.flow.on_result(now.since(open.asked_at));
-                if self.is_silent() {
+                if core::mem::take(&mut self.has_warned) {
                     self.works_since = now;
                 }
                 if core::mem::take(&mut self.is_reordered) {
@@ -446,41 +364,44 @@ impl<T: Record> AskRequests<T> {
                 self.failed_in_a_row = 0;
                 self.remembered.add(&open.request.content, &answer, now);
                 self.finish(open.number, Ok(answer));
-                return Answered::Done;
+                return Ok(Answered::Done);
             }
             Err(error) => error.reason,
         };
         self.note_failure(open.number, &reason, now, io);
         if let Some(answer) = self.remembered.find(&open.request.content, now) {
             self.finish(open.number, Ok(answer));
-            return Answered::Done;
+            return Ok(Answered::Done);
         }
         if open.request.failures == 0 {
             open.answers = self.answers;
+            if let Some(held) = self.held.get_mut(&open.number) {
+                held.extra.answers_at_first_failure.get_or_insert(self.answers);
+            }
         }
         if !open.request.is_last {
             let (at, failures) = (now + pause(open.request.failures), open.request.failures + 1);
-            return self.repeat(token, open, failures, at);
+            return Ok(self.repeat(token, open, failures, at));
         }
-        if !self.waits_for_service(&open, now) {
+        if !self.waits_for_service(&open, &reason, now, io)? {
             if self.gives_way(open.number) || self.tries_in_overload(open.number, now) {
                 self.queue_again(open.number);
             } else {
                 self.flow.on_result(now.since(open.asked_at));
                 self.finish(open.number, Err(reason));
             }
-            return Answered::Done;
+            return Ok(Answered::Done);
         }
         if open.is_put_off && !self.waiting.is_empty() {
             // The service may refuse only this record, and have an answer for another one.
             self.queue_again(open.number);
-            return Answered::Done;
+            return Ok(Answered::Done);
         }
         open.is_put_off = true;
         // So a short outage does not cost the longest pause.
         let pause =
             (now.since(self.failing_since) / 2).clamp(SILENT_PAUSE_MIN, QUESTION_BACKOFF_MAX);
-        self.repeat(token, open, 0, now + pause)
+        Ok(self.repeat(token, open, 0, now + pause))
     }
 
     /// Lets the records that wait try first, until the service has answered one.
@@ -513,7 +434,7 @@ impl<T: Record> AskRequests<T> {
     /// True if a record whose tries are used up lets others try first, because an outage may have
     /// just begun: too few requests have failed so far, or the last answers overtook its failure.
     fn gives_way(&mut self, number: u64) -> bool {
-        let may_be_down = !self.patience.is_zero() && self.failed_in_a_row > self.ask.retries;
+        let may_be_down = self.is_patient && self.failed_in_a_row > self.ask.retries;
         may_be_down
             && self.has_untried()
             && self.held.get_mut(&number).is_some_and(|it| it.extra.give_way(self.answers))
@@ -525,25 +446,48 @@ impl<T: Record> AskRequests<T> {
     fn tries_in_overload(&mut self, number: u64, now: Time) -> bool {
         let others_fail =
             self.last_failed[1].is_some_and(|it| now.since(it.1) < QUESTION_BACKOFF_MAX);
-        let may_repeat = self.ask.retries > 0 && !self.patience.is_zero();
+        let may_repeat = self.ask.retries > 0 && self.is_patient;
         (may_repeat && others_fail && self.answers > 0)
             && self.has_untried()
             && self.held.get_mut(&number).is_some_and(|it| it.extra.try_in_overload(self.answers))
     }
 
     /// True if a record whose tries are used up is not to blame, because the service has answered
-    /// nothing since the first of them failed, or only after the last one had begun. It waits, but
-    /// not for ever.
-    fn waits_for_service(&mut self, open: &OpenQuestion, now: Time) -> bool {
-        let is_silent = self.is_silent() && self.answers == open.answers;
-        if !is_silent && open.asked_at >= self.works_since {
-            return false;
+    /// nothing since the first of them failed, or only after the last one had begun.
+    fn waits_for_service(
+        &mut self,
+        open: &OpenQuestion,
+        reason: &str,
+        now: Time,
+        io: &mut IoQueue,
+    ) -> Result<bool, String> {
+        let at_first = self.held.get(&open.number).and_then(|it| it.extra.answers_at_first_failure);
+        // A record that has not been tried shows sooner whether the service works.
+        let is_unproven = at_first == Some(self.answers) && !self.has_untried();
+        let is_silent = is_unproven || self.is_silent() && self.answers == open.answers;
+        if !self.is_patient || !is_silent && open.asked_at >= self.works_since {
+            return Ok(false);
         }
-        let Some(held) = self.held.get_mut(&open.number) else { return false };
-        let put_off = *held.extra.put_off.get_or_insert(now);
         // At the end all records wait at the same time, because the job waits for the last one.
-        let since = self.ended_at.map_or(put_off, |ended| ended.max(self.failing_since));
-        now.since(since) < self.patience
+        let since = self.ended_at.map_or(now, |ended| ended.max(self.failing_since));
+        if now.since(since) >= SERVICE_SILENT_MAX_AT_END {
+            let unanswered = self.asked.len() + self.waiting.len() + 1;
+            return match unanswered < UNANSWERED_MAX {
+                true => Ok(false),
+                false => Err(format!(
+                    "the input has ended, and the service of `{}` has answered none of the last \
+                     {unanswered} records for {} seconds, the last time with: {reason}. Start the \
+                     job again when the service works. {NO_RESULT}",
+                    self.operator,
+                    SERVICE_SILENT_MAX_AT_END.as_secs()
+                )),
+            };
+        }
+        self.held.get_mut(&open.number).into_iter().for_each(|it| it.extra.is_put_off = true);
+        if is_silent {
+            self.warn(reason, io);
+        }
+        Ok(true)
     }
 
     /// Counts a failure, and tells the user if there are many.
@@ -556,25 +500,29 @@ impl<T: Record> AskRequests<T> {
             self.failing_since = now;
         }
         self.failed_in_a_row = self.failed_in_a_row.saturating_add(1);
-        if self.failed_in_a_row != FAILED_IN_A_ROW {
+        if self.failed_in_a_row == FAILED_IN_A_ROW {
+            self.warn(reason, io);
+        }
+    }
+
+    /// Tells the user once that the service may be down.
+    fn warn(&mut self, reason: &str, io: &mut IoQueue) {
+        if core::mem::replace(&mut self.has_warned, true) {
             return;
         }
-        let then = if self.patience.is_zero() {
-            "a record becomes a dead letter after its last try".to_string()
-        } else {
-            format!(
-                "records wait here until the service answers, each for about {} minutes at most, \
-                 or {} seconds at the end of the input, and epochs wait if a task holds {} MiB of \
-                 them. If this error says that the service knows nothing of a record, let the \
-                 function return `Ok(None)` instead",
-                SERVICE_SILENT_MAX.as_secs() / 60,
+        let then = match self.is_patient {
+            false => "a record becomes a dead letter after its last try".to_string(),
+            true => format!(
+                "records wait here until the service answers, or for {} seconds at the end of the \
+                 input, and epochs wait if a task holds {} MiB of them. {NO_RESULT}",
                 SERVICE_SILENT_MAX_AT_END.as_secs(),
                 ASKED_BYTES_BEFORE_BARRIER_MAX >> 20,
-            )
+            ),
         };
+        let failed = self.failed_in_a_row;
         io.warn(format!(
-            "{FAILED_IN_A_ROW} requests to its service have failed in a row, retries included, the \
-             last one with: {reason}; {then}"
+            "{failed} requests to its service have failed in a row, retries included, the last one \
+             with: {reason}; {then}"
         ));
     }
 
