@@ -16,7 +16,7 @@ use gear_core::time::EventTime;
 use crate::files::text::decoded::{Coded, Piece};
 use crate::files::text::error::CodedError;
 use crate::files::text::lines::{Lines, NextLine, is_end_mark};
-use crate::files::{LINE_BYTES_MAX_DEFAULT, Line, MALFORMED_BYTES_KEPT};
+use crate::files::{LINE_BYTES_MAX_DEFAULT, Line};
 use crate::fs::io_error;
 use crate::fs::local::once::Once;
 
@@ -77,8 +77,7 @@ impl LineStream {
         }
     }
 
-    fn malformed(&self, at: u64, mut bytes: Vec<u8>, reason: String) -> Advance {
-        bytes.truncate(MALFORMED_BYTES_KEPT);
+    fn malformed(&self, at: u64, bytes: Vec<u8>, reason: String) -> Advance {
         Advance::Malformed { partition: 0, position: format!("{}:{at}", self.what), bytes, reason }
     }
 

@@ -311,8 +311,9 @@ pub(crate) const STORE_BACKOFF_MIN: Duration = Duration::from_millis(50);
 pub const STORE_BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// Most quarantined records of a task. Beyond this limit the app stops, and says so.
 pub(crate) const QUARANTINED_RECORDS_MAX: u64 = 100_000;
-/// Bytes that are kept of a quarantined record. The rest is cut, and the record is marked as cut.
-pub const QUARANTINED_BYTES_MAX: usize = 64 * 1_024;
+/// Bytes that are kept of a quarantined record: all of one that can pass between processes. The
+/// rest is cut, and the record is marked as cut.
+pub const QUARANTINED_BYTES_MAX: usize = RECORD_BYTES_MAX;
 /// Characters that are kept of a reason for people. An error of a job can quote a whole record, and
 /// the masters repeat the reason in each answer about the app.
 pub(crate) const REASON_CHARS_MAX: usize = 4_000;

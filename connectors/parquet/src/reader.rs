@@ -4,7 +4,6 @@ use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
 
-use gear_connectors::files::MALFORMED_BYTES_KEPT;
 use gear_connectors::formats::Decodable;
 use gear_connectors::internal::{Arena, Arrivals, Doubts, begin_record, check_times, versioned};
 use gear_core::api::record::Meta;
@@ -218,11 +217,10 @@ impl<T: Decodable> ParquetReader<T> {
     fn malformed(&self, reason: &str) -> Advance {
         let (range, Position { group, rows, .. }) = self.range.as_ref().expect("it has a row");
         let lender = self.arena.lender();
-        let mut bytes = match range.whole_record::<serde_json::Value>(lender) {
+        let bytes = match range.whole_record::<serde_json::Value>(lender) {
             Ok(json) => json.to_string().into(),
             Err(_) => range.whole_row(lender).to_vec(),
         };
-        bytes.truncate(MALFORMED_BYTES_KEPT);
         let position = format!("row {rows} of row group {}", group + 1);
         let reason = format!("{position} of `{}`: {reason}", range.path);
         Advance::Malformed { partition: self.number as u32, position, bytes, reason }

@@ -6,7 +6,6 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use gear_connectors::faults::{Faults, NoFaults};
-use gear_connectors::files::MALFORMED_BYTES_KEPT;
 use gear_connectors::formats::Error;
 use gear_connectors::internal::{
     Arena, Doubts, SKIPPED_PER_TURN, begin_record, check_times, guarded, tombstone,
@@ -321,7 +320,7 @@ impl<T: Owned, F: Faults, R: Reads<T>> Source for AvroReader<T, F, R> {
             value: message.value,
             headers: Some(message.headers.bytes()),
         };
-        (bytes.len() < MALFORMED_BYTES_KEPT).then(|| self.decode(&parts, true, || message))
+        Some(self.decode(&parts, true, || message))
     }
 
     fn positions(&self) -> Vec<Partition> {

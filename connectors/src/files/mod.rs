@@ -29,8 +29,8 @@ pub const SPLIT_BYTES_DEFAULT: u64 = 32 * 1_024 * 1_024;
 /// Default limit for the length of a line, in bytes. Without a limit, a file without line breaks
 /// would fill the memory.
 pub const LINE_BYTES_MAX_DEFAULT: usize = 1_024 * 1_024;
-/// How many bytes of a malformed line are kept in the quarantine.
-pub const MALFORMED_BYTES_KEPT: usize = gear_core::limits::QUARANTINED_BYTES_MAX;
+/// How many bytes of a line that is too long are kept in the quarantine.
+pub const MALFORMED_BYTES_KEPT: usize = 64 * 1_024;
 /// Bytes per read: amortises the call, and fits into the second-level cache (1 MiB a core).
 #[doc(hidden)]
 pub const CHUNK_BYTES: usize = 256 * 1_024;

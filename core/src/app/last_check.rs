@@ -129,6 +129,9 @@ impl LastCheck {
         let unread = |reason| Some(Outcome::Failed(Failure::UnreadQuarantine { reason }));
         match self.requests.take_answer(now, token, reply, out)?.1 {
             StoreReply::Names(mut names) => {
+                if let Some(name) = self.index.lost(&names) {
+                    return unread(alloc::format!("{name} is gone"));
+                }
                 names.retain(|name| self.index.holds(name));
                 self.objects = names;
             }

@@ -5,7 +5,7 @@
 //! count, and an object enters or leaves the quarantine with the epoch that has the effects of its
 //! records.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 
@@ -70,6 +70,15 @@ impl QuarantineIndex {
         let (by, epoch) = parse_name(object)?;
         let covers = |by| self.kept.get(by).is_some_and(|span: &EpochSpan| span.covers(epoch));
         ((covers(by) || covers("")) && !self.is_out(object)).then_some(epoch)
+    }
+
+    /// An object in the quarantine that is not among these names, which are all that exist. The
+    /// index knows only the last object of each attempt by its name.
+    #[must_use]
+    pub fn lost(&self, names: &[String]) -> Option<String> {
+        let names: BTreeSet<&String> = names.iter().collect();
+        let known = self.kept.iter().filter(|(by, _)| !by.is_empty());
+        known.map(|(by, span)| name(by, span.to)).find(|it| self.holds(it) && !names.contains(it))
     }
 
     /// True if the records of this object have left, even if the index has forgotten when. False if
@@ -186,6 +195,15 @@ mod tests {
         aside.put(&object(2, 12));
         assert!(!aside.holds(&object(1, 8)));
         assert!(aside.holds(&object(2, 12)) && !aside.holds("quarantine/notes.txt"));
+    }
+
+    #[test]
+    fn an_object_is_lost_if_it_counts_and_does_not_exist() {
+        let mut aside = QuarantineIndex::default();
+        aside.put(&object(1, 5));
+        assert_eq!((aside.lost(&[object(1, 5)]), aside.lost(&[])), (None, Some(object(1, 5))));
+        aside.take_out(&object(1, 5), Epoch(6));
+        assert_eq!(aside.lost(&[]), None);
     }
 
     #[test]

@@ -165,6 +165,7 @@ impl<O> App<O> {
         let mut builder = self.builder.take();
         builder.prepare_tables();
         builder.prepare_sequential();
+        builder.prepare_upserts();
         builder.prepare_first_snapshots();
         builder.check_corrections();
         builder.check_standing();

@@ -49,6 +49,8 @@ pub(crate) struct JobBuilder {
     pub(super) in_order: BTreeSet<ProcessorId>,
     /// The complete processors whose number of tasks was set.
     pub(super) with_own_parallelism: BTreeSet<ProcessorId>,
+    /// The operators whose records replace rows in a sink, with no state between.
+    pub(super) before_upserts: BTreeSet<String>,
     /// The uids of the processors that ask a service.
     pub(super) asking: Vec<String>,
     /// The processors that compare event times, also without watermarks.

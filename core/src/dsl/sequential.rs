@@ -126,6 +126,31 @@ impl JobBuilder {
         self.errors.push(JobError::UnorderedChanges { reader: reader.to_string(), why });
     }
 
+    /// Notes a sink that keeps the last record of a key, and the operators without state in front
+    /// of its input `node`. A record that one of them replays would come behind newer ones.
+    pub(super) fn note_upsert(&mut self, sink: &str, node: usize) {
+        self.before_upserts.insert(sink.to_string());
+        let (mut next, mut seen) = (Vec::from([node]), BTreeSet::new());
+        while let Some(index) = next.pop() {
+            let node = &self.model.nodes[index];
+            if !self.model.has_clock(&node.name) && seen.insert(index) {
+                self.before_upserts.insert(node.operator().to_string());
+                next.extend(node.inputs.iter().map(|(input, _)| *input));
+            }
+        }
+    }
+
+    /// Tells all tasks which operators must not replay.
+    pub(super) fn prepare_upserts(&mut self) {
+        let operators = alloc::sync::Arc::new(core::mem::take(&mut self.before_upserts));
+        for id in (0..self.slots.len() as u32).map(ProcessorId).filter(|_| !operators.is_empty()) {
+            let operators = operators.clone();
+            self.prepare_tasks(id, move |logic, _| {
+                logic.outputs().before_upserts = operators.clone()
+            });
+        }
+    }
+
     /// A source with an order from which records come here without passing an operator with state,
     /// whose results have an order of their own.
     fn files_before(&self, node: usize) -> Option<&str> {

@@ -533,6 +533,7 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
         }
         if connector.needs_order() {
             self.builder.borrow_mut().order_changes(name, &mut self.draft);
+            self.builder.borrow_mut().note_upsert(name, self.draft.node.0);
         }
         let (builder, upstream, before) = self.readable();
         let mut builder = builder.borrow_mut();

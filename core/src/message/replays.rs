@@ -29,6 +29,8 @@ pub struct ReplayCounts {
     pub cut: u64,
     /// Quarantined because they were late. Their results are out, so no replay can count them.
     pub late: u64,
+    /// On their way to an upsert, where they would replace newer rows of their keys.
+    pub overtaken: u64,
     /// Of another type than the operator reads now. Timers that panicked count here, too.
     pub changed: u64,
     /// Of operators that the job does not have any more, or not at this place.
@@ -56,6 +58,7 @@ impl ReplayCounts {
     pub const fn kept(&self) -> u64 {
         self.cut
             + self.late
+            + self.overtaken
             + self.changed
             + self.missing
             + self.elsewhere
@@ -71,6 +74,7 @@ impl AddAssign for ReplayCounts {
         self.refused += other.refused;
         self.cut += other.cut;
         self.late += other.late;
+        self.overtaken += other.overtaken;
         self.changed += other.changed;
         self.missing += other.missing;
         self.elsewhere += other.elsewhere;
@@ -89,6 +93,7 @@ impl fmt::Display for ReplayCounts {
         let reasons = [
             (self.cut, "are cut, since they were too long to be kept whole"),
             (self.late, "are late for results that are out"),
+            (self.overtaken, "could replace newer rows in an upsert"),
             (self.changed, "are of another type than their operator reads now"),
             (self.missing, "are of operators that the job no longer has there"),
             (self.elsewhere, "are of keys that another task has since the parallelism changed"),

@@ -261,6 +261,11 @@ impl<F: Faults> Task<F> {
             at_hand.back.push(entry);
             return Ok(());
         }
+        if self.logic.outputs().before_upserts.contains(&entry.operator) {
+            counts.overtaken += 1;
+            at_hand.back.push(entry);
+            return Ok(());
+        }
         // A later operator may have refused results of the record before: these have another
         // origin. `store_quarantined` could end the job here, which a replay should not do.
         let earlier = self.logic.outputs().take_quarantined();

@@ -9,7 +9,7 @@ use gear_core::message::Replayed;
 use gear_core::task::{QuarantineGroup, ReplayCounts, encode_quarantine};
 use gear_core::time::{EventTime, seconds};
 
-use crate::rig::{Plane, Restore, Rig, drain, encoded};
+use crate::rig::{Drain, Plane, Restore, Rig, drain, encoded, upsert};
 
 thread_local! {
     static HEALED: Cell<bool> = const { Cell::new(false) };
@@ -21,6 +21,10 @@ fn refuse(number: u64) {
 
 /// Operators in a chain behind a keyed one, some of which refuse.
 fn plane() -> Plane {
+    plane_into(drain())
+}
+
+fn plane_into(sink: Drain<u64>) -> Plane {
     Plane::of::<u64>(true, |stream: Stream<u64>| {
         let counted =
             stream.key_by(|number: &u64| *number).fold("sum", 0_u64, |sum, number: u64| {
@@ -31,13 +35,17 @@ fn plane() -> Plane {
             assert!(number % 10 != 4 || HEALED.get(), "{number} is refused");
             number
         });
-        counted.sink("out", drain::<u64>());
+        counted.sink("out", sink);
     })
 }
 
 fn started() -> Rig {
+    started_in(&plane())
+}
+
+fn started_in(plane: &Plane) -> Rig {
     HEALED.set(false);
-    let mut rig = plane().task("sum", 1);
+    let mut rig = plane.task("sum", 1);
     rig.batch::<u64>(0, &[(1, 1), (2, 13), (3, 24), (4, 5)]);
     rig.barrier(0, 1, None);
     rig.settle();
@@ -55,6 +63,20 @@ fn replayed(rig: &Rig, epoch: u64) -> Vec<Replayed> {
 
 fn numbers(rig: &mut Rig) -> Vec<(i64, u64)> {
     rig.records::<u64>(0)
+}
+
+#[test]
+fn before_an_upsert_only_an_operator_with_state_takes_its_records_again() {
+    let mut rig = started_in(&plane_into(upsert()));
+    assert_eq!(numbers(&mut rig).len(), 2);
+    HEALED.set(true);
+    rig.replay(&[&object(&rig)]);
+    rig.settle();
+    rig.barrier(0, 2, Some(1));
+    rig.settle();
+    assert_eq!(numbers(&mut rig), [(2, 13)], "the sum of 24 may have changed since");
+    let counts = ReplayCounts { replayed: 1, overtaken: 1, ..ReplayCounts::default() };
+    assert_eq!(replayed(&rig, 2)[0].counts, counts);
 }
 
 #[test]

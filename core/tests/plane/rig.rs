@@ -155,13 +155,18 @@ impl<T: Record> Source for NothingSource<T> {
 }
 
 /// A sink that drops everything.
-pub(crate) struct Drain<T>(PhantomData<fn() -> T>);
+pub(crate) struct Drain<T>(PhantomData<fn() -> T>, bool);
 
 /// Its writer.
 pub(crate) struct DrainSink<T>(PhantomData<fn() -> T>);
 
 pub(crate) fn drain<T>() -> Drain<T> {
-    Drain(PhantomData)
+    Drain(PhantomData, false)
+}
+
+/// The same as a sink that keeps the last record of each key.
+pub(crate) fn upsert<T>() -> Drain<T> {
+    Drain(PhantomData, true)
 }
 
 impl<T: Record> SinkConnector for Drain<T> {
@@ -169,6 +174,10 @@ impl<T: Record> SinkConnector for Drain<T> {
 
     fn sink(&self, _: &SinkTask) -> DrainSink<T> {
         DrainSink(PhantomData)
+    }
+
+    fn needs_order(&self) -> bool {
+        self.1
     }
 
     fn transactional(&self) -> bool {

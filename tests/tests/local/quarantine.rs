@@ -1,5 +1,6 @@
 //! What a job says about the records that it quarantines.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use gear_node::prelude::*;
@@ -35,6 +36,20 @@ fn a_running_job_warns_at_the_first_record_of_each_cause_and_later_with_the_coun
     );
     assert!(matches!(&warnings(&[], seconds(9))[..], [it] if it.contains("quarantined 3 records")));
     assert!(warnings(&[], hours(1)).is_empty());
+}
+
+#[test]
+fn a_long_record_is_kept_whole() {
+    let line = format!("[{}1]", "1,".repeat(200_000));
+    let describe = |app: &mut App| {
+        app.source("in", json::source::<BTreeMap<String, u8>>(["in"]))
+            .sink("out", blackhole::sink());
+        Ok(())
+    };
+    let line = format!("{{\"a\": {line}}}");
+    let mut job = Harness::setup(describe).file("in", format!("{line}\n")).start().unwrap();
+    job.epoch();
+    assert!(matches!(&job.quarantined()[..], [it] if !it.cut && it.bytes == line.as_bytes()));
 }
 
 /// Why the job fails on a simulated cluster, if it does.

@@ -311,7 +311,8 @@ impl<L: Line + ?Sized, F: Faults> FilesReader<L, F> {
             ),
         };
         let line = self.lines.line();
-        let kept = line[..line.len().min(MALFORMED_BYTES_KEPT)].to_vec();
+        let most = if found == NextLine::TooLong { MALFORMED_BYTES_KEPT } else { usize::MAX };
+        let kept = line[..line.len().min(most)].to_vec();
         Ok(self.parts.malformed(self.line_offset(), kept, reason))
     }
 

@@ -161,8 +161,7 @@ impl<T: Decodable, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
         options.detect =
             Some(Arc::new(move |text, rest, first| format.detect::<T>(text, rest, first)));
         options.patterns.clone_from(&self.files.patterns);
-        let (kept_max, patterns) =
-            (MALFORMED_BYTES_KEPT.min(options.line_bytes_max), &self.files.patterns);
+        let (kept_max, patterns) = (options.line_bytes_max, &self.files.patterns);
         let lines = FilesReader::new(patterns, self.files.arrivals(), options);
         RecordsReader {
             lines,
@@ -181,7 +180,7 @@ impl<T: Decodable, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
 /// Reads the partitions of a [`RecordsSource`] that one task has.
 pub struct RecordsReader<T, F> {
     lines: FilesReader,
-    /// The quarantine has the whole line if it is shorter than this.
+    /// The quarantine has the whole line if it is shorter than this, unless it has been cut.
     kept_max: usize,
     format: F,
     arena: Arena,
@@ -296,7 +295,8 @@ impl<T, F> RecordsReader<T, F> {
         F: RecordFormat,
     {
         // The beginning of a long line could be taken for a whole row.
-        let text = str::from_utf8(bytes).ok().filter(|_| bytes.len() < self.kept_max)?;
+        let is_whole = bytes.len() < self.kept_max && bytes.len() != MALFORMED_BYTES_KEPT;
+        let text = str::from_utf8(bytes).ok().filter(|_| is_whole)?;
         begin_record();
         let decoded = guarded(|| self.format.decode_kept::<T>(text, lender)).flatten();
         Some(decoded.and_then(|record| check_times().map(|()| record)))

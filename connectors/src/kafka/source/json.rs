@@ -18,7 +18,6 @@ use crate::codecs::guard::{SKIPPED_PER_TURN, guarded};
 use crate::codecs::lending::{Arena, Decodable, Lender};
 use crate::codecs::tombstone;
 use crate::faults::{Faults, NoFaults};
-use crate::files::MALFORMED_BYTES_KEPT;
 use crate::formats::json;
 use crate::forward;
 
@@ -140,7 +139,7 @@ impl<T: Decodable, F: Faults> Source for JsonReader<T, F> {
     }
 
     fn decode_again<'a>(&self, bytes: &'a [u8]) -> Option<Result<T::View<'a>, String>> {
-        (bytes.len() < MALFORMED_BYTES_KEPT).then(|| decode(Some(bytes), Lender::LEAKING))
+        Some(decode(Some(bytes), Lender::LEAKING))
     }
 
     fn decode_again_borrowed<'a>(
@@ -149,7 +148,7 @@ impl<T: Decodable, F: Faults> Source for JsonReader<T, F> {
     ) -> Option<Result<T::View<'a>, String>> {
         self.arena.clear();
         let lender = self.arena.lender();
-        (bytes.len() < MALFORMED_BYTES_KEPT).then(|| decode(Some(bytes), lender))
+        Some(decode(Some(bytes), lender))
     }
 
     fn skip_to_end(&mut self) -> bool {

@@ -32,8 +32,6 @@ use state::SinkState;
 const BATCH_BYTES_DEFAULT: u64 = 1_000_000;
 /// Default limit for the time of one call of a writer.
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
-const REPLAY_IS_OUT_OF_ORDER: &str = "replayed records replace the rows of their keys, also newer \
-    ones; if such a key has changed since, send its current row again";
 
 /// Writes records to a server. [`sink`] makes a sink of it.
 ///
@@ -239,7 +237,7 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
             replaces_rows: self.replaces_rows,
             is_new_job: true,
         });
-        KitWriter { writer, batches, warns_of_replay: self.needs_order }
+        KitWriter { writer, batches }
     }
 
     fn transactional(&self) -> bool {
@@ -304,7 +302,6 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
 pub struct KitWriter<W, F = NoFaults> {
     writer: Arc<W>,
     batches: OpenBatches<F>,
-    warns_of_replay: bool,
 }
 
 impl<W, F> fmt::Debug for KitWriter<W, F> {
@@ -349,12 +346,7 @@ impl<W: Writer, F: Faults> Sink for KitWriter<W, F> {
     #[inline]
     fn write_ref(&mut self, view: &<W::In as Record>::View<'_>, cx: &mut SinkContext<'_>) -> bool {
         match self.writer.encode(view, self.batches.buffer()) {
-            Ok(()) => {
-                if cx.io.is_replaying() && std::mem::take(&mut self.warns_of_replay) {
-                    cx.io.warn(REPLAY_IS_OUT_OF_ORDER.into());
-                }
-                self.batches.note_record(cx);
-            }
+            Ok(()) => self.batches.note_record(cx),
             Err(Refused { reason, keeps_output }) => {
                 if keeps_output && !cx.io.is_replaying() {
                     self.batches.note_record(cx);

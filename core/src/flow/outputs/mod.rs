@@ -80,6 +80,8 @@ pub struct Outputs {
     /// The operators whose dead letters are read, with the ports of these.
     dead_letters: Vec<(String, usize)>,
     letters: DeadLetterLog,
+    /// The operators whose records replace rows in a sink, so that a replay would undo newer ones.
+    pub(crate) before_upserts: alloc::sync::Arc<alloc::collections::BTreeSet<String>>,
     /// The fields of the records that were quarantined here.
     pub(crate) layouts: Layouts,
     counts: CombinedCounts,

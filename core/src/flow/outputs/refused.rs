@@ -14,6 +14,9 @@ use crate::limits::QUARANTINED_BYTES_MAX;
 use crate::request::shortened;
 use crate::time::EventTime;
 
+/// Bytes that reports keep of a dead letter. Its stream has all of it.
+const SAMPLE_BYTES_MAX: usize = 64 * 1_024;
+
 impl Outputs {
     /// The partitions that the records of this task come from, by number.
     pub(crate) fn name_partitions(&mut self, partitions: Vec<String>) {
@@ -55,8 +58,8 @@ impl Outputs {
             position: letter.position.into(),
             at: letter.at,
             record: letter.record_type.into(),
-            bytes: letter.bytes[..letter.bytes.len().min(QUARANTINED_BYTES_MAX)].to_vec(),
-            cut: letter.bytes.len() > QUARANTINED_BYTES_MAX,
+            bytes: letter.bytes[..letter.bytes.len().min(SAMPLE_BYTES_MAX)].to_vec(),
+            cut: letter.bytes.len() > SAMPLE_BYTES_MAX,
             error: letter.reason.into(),
             cause: QuarantineCause::Refused,
         };

@@ -215,6 +215,10 @@ fn reasons(counts: ReplayCounts) -> BTreeMap<String, u64> {
     let reasons = [
         ("they were too long to be kept whole", counts.cut),
         ("they are late for results that are out", counts.late),
+        (
+            "they could replace newer rows in an upsert: send the present rows of their keys again",
+            counts.overtaken,
+        ),
         ("their operator reads another type of records now", counts.changed),
         ("the job no longer has their operator there", counts.missing),
         ("their keys belong to another task since the parallelism changed", counts.elsewhere),

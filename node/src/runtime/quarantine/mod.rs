@@ -91,6 +91,9 @@ fn read(
             StoreReply::Names(names) => names,
             other => return Err(format!("the quarantine cannot be listed: {other}")),
         };
+        if let Some(name) = index.lost(&names) {
+            return Err(format!("{name} is gone from the checkpoint store, with its records"));
+        }
         for name in names.into_iter().filter(|name| index.holds(name)) {
             let bytes = match perform(store, StoreRequest::Get { name: name.clone() }).await {
                 StoreReply::Bytes(bytes) => bytes,
