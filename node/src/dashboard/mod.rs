@@ -2,6 +2,7 @@
 
 pub(crate) mod activity;
 mod bundle;
+pub(crate) mod confidential;
 pub(crate) mod connections;
 pub(crate) mod output;
 pub(crate) mod pages;

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 
@@ -24,11 +24,12 @@ export function startJob(example, options) {
     exit,
     said: () => said,
     async address() {
-      while (!/#token=\w+\n/.test(said)) {
+      while (!/dashboard\.token\n/.test(said)) {
         assert.equal(job.exitCode, null, said);
         await pause(20);
       }
-      return /dashboard: (\S+)/.exec(said)?.[1] ?? "";
+      const [, address, file] = /dashboard: (\S+) with the token in (.+)/.exec(said) ?? [];
+      return `${address}#token=${readFileSync(file ?? "", "utf8")}`;
     },
     async end() {
       job.kill("SIGKILL");

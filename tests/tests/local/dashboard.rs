@@ -2,6 +2,9 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::process::Stdio;
 
 use gear_tests::process::{Room, Running};
 use gear_tests::rest;
@@ -38,6 +41,20 @@ impl Dashboard {
         let (status, body) = answer.expect("the dashboard answers");
         if status == 200 { serde_json::from_str(&body).expect("it is JSON") } else { Value::Null }
     }
+}
+
+#[test]
+fn the_token_reaches_no_log_that_others_may_read() {
+    let is_private = |path: &Path| fs::metadata(path).unwrap().mode() & 0o077 == 0;
+    let room = Room::new(HOSTILE);
+    let (job, _) = Dashboard::start(&room, &["--case", "endless"]);
+    assert!(is_private(&job.err_file()));
+    drop(job);
+    let mut command = room.command(&["--case", "metrics", "--count=1", "--dashboard", "--fresh"]);
+    let said = String::from_utf8(command.stderr(Stdio::piped()).output().unwrap().stderr).unwrap();
+    let file = said.lines().find_map(|line| Some(line.split_once("/ with the token in ")?.1));
+    let file = Path::new(file.unwrap_or_else(|| panic!("{said}")));
+    assert!(is_private(file) && !said.contains(&fs::read_to_string(file).unwrap()), "{said}");
 }
 
 #[test]

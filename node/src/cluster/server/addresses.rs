@@ -1,12 +1,10 @@
 //! The addresses that a node tells others, and a warning if other machines cannot use them.
 
-use std::io::IsTerminal as _;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use gear_core::control::Address;
-use rustix::fs::{FileType, Mode, fchmod, fstat};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
@@ -24,7 +22,7 @@ pub(super) fn show(
 ) {
     let scheme = if has_tls { "https" } else { "http" };
     let (dashboard, folder) = (reached_at(rest, listen), folder.display());
-    let shown = owner.filter(|_| close_stdout());
+    let shown = owner.filter(|_| print::make_private(rustix::stdio::stdout()));
     let sign_in = shown.map(|it| format!("#token={}", it.secret())).unwrap_or_default();
     let file = owner.map(|it| format!("token file  {}\n", it.path().display())).unwrap_or_default();
     // A node runs whether or not anything reads its output.
@@ -32,14 +30,6 @@ pub(super) fn show(
         "the node listens at {listen}\nREST        {scheme}://{rest}\ndashboard   \
          {scheme}://{dashboard}/{sign_in}\ndata folder {folder}\n{file}"
     ));
-}
-
-/// Closes a file that standard output goes to, as in `>node.log`, to other users. False if they may
-/// still read what is printed: a pipe or a socket can lead to any log.
-fn close_stdout() -> bool {
-    let stdout = std::io::stdout();
-    let is_file = fstat(&stdout).is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_file());
-    stdout.is_terminal() || is_file && fchmod(&stdout, Mode::RUSR | Mode::WUSR).is_ok()
 }
 
 /// Time limit for the name of another node. The start of this node waits for it.

@@ -89,6 +89,7 @@ pub(crate) struct VersionInfo {
     /// Its state.
     pub state: AppState,
     /// Why it waits or has failed; otherwise empty.
+    #[serde(serialize_with = "crate::dashboard::confidential::text")]
     pub reason: String,
     /// The last committed epoch; 0 if there is none.
     pub committed: u64,
@@ -167,7 +168,11 @@ impl PlacedProcess {
         let (state, detail) = match state {
             ProcessState::Starting => ("starting", None),
             ProcessState::Running { address } => ("running", Some(address.0.clone())),
-            ProcessState::Exited { reason } => ("exited", Some(reason.clone())),
+            ProcessState::Exited { reason } => {
+                let mut reason = reason.clone();
+                crate::dashboard::confidential::hide(&mut reason);
+                ("exited", Some(reason))
+            }
         };
         let (node, state) = (node_text(node), state.into());
         Self { app: process.app.0, executor, term, node, state, detail }
@@ -218,8 +223,10 @@ pub(crate) struct ExecutorInfo {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct AppErrors {
     /// Why the app has failed; null if it has not.
+    #[serde(serialize_with = "crate::dashboard::confidential::optional")]
     pub outcome: Option<String>,
     /// Why it waits, or why one of its processes was last restarted; null if there is no reason.
+    #[serde(serialize_with = "crate::dashboard::confidential::optional")]
     pub waiting: Option<String>,
     /// Processes that have exited and have not been replaced yet.
     pub failures: Vec<AppFailure>,
@@ -231,6 +238,7 @@ pub(crate) struct AppFailure {
     /// The process.
     pub process: PlacedProcess,
     /// Why it has exited.
+    #[serde(serialize_with = "crate::dashboard::confidential::text")]
     pub reason: String,
 }
 

@@ -67,6 +67,7 @@ pub(crate) struct AppSummary {
     /// Why it makes no progress, and for how long; null if it does, or if this is not known.
     pub halt: Option<Halt>,
     /// Why it waits or has failed, or why one of its processes was last restarted; otherwise empty.
+    #[serde(serialize_with = "crate::dashboard::confidential::text")]
     pub reason: String,
     /// The last committed epoch; 0 if there is none.
     pub committed: u64,

@@ -41,14 +41,12 @@ use crate::job::options::{BadRecord, GuaranteeOption, RuntimeOptions};
 use crate::job::report::progress::Progress;
 use crate::job::report::{Report, SHOWN_KINDS_MAX};
 use crate::runtime::drivers::IoThread;
+use crate::runtime::drivers::clock::wall;
 use crate::runtime::drivers::erased;
+use crate::runtime::drivers::guard::unwinds;
 use crate::runtime::drivers::store::{
     CACHE_NAME, CheckpointStore, JobStore, StoreError, local_runtime,
 };
-use crate::runtime::print;
-
-use crate::runtime::drivers::clock::wall;
-use crate::runtime::drivers::guard::unwinds;
 use crate::runtime::print::notice;
 pub(crate) use arguments::{Arguments, VaryingOption};
 use dashboard::Dashboard;
@@ -330,9 +328,7 @@ pub(crate) fn run_with(
         }
     }
     let total = total_bytes(job, &mut files);
-    if let Some(dashboard) = &dashboard {
-        print::tell(format_args!("dashboard: {}", dashboard.url()));
-    }
+    dashboard.iter().try_for_each(|dashboard| dashboard.announce(&folder))?;
     let ended = execute(job, &registry, plan, total, &store, options, dashboard.as_ref());
     if let Some(dashboard) = dashboard {
         dashboard.end(&ended);

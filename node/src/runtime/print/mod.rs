@@ -12,12 +12,13 @@ pub(crate) mod log;
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::ffi::OsString;
 use std::fmt::Display;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::os::fd::BorrowedFd;
 use std::panic::PanicHookInfo;
 
 use gear_core::effect::Level;
 use gear_core::escape::{is_control, one_line, with_layout};
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 use rustix::stdio;
 
 /// The exit status of a program that a closed pipe has ended, as shells show it: 128 + SIGPIPE.
@@ -40,6 +41,13 @@ pub(crate) fn show(text: impl Display) -> io::Result<()> {
     let mut out = io::stdout().lock();
     out.write_all(with_layout(&text.to_string()).as_bytes())?;
     out.flush()
+}
+
+/// Closes a file that a standard stream goes to, as in `>node.log`, to other users. False if they
+/// may still read what is printed: a pipe or a socket can lead to any log.
+pub(crate) fn make_private(stream: BorrowedFd<'_>) -> bool {
+    let is_file = fstat(stream).is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_file());
+    stream.is_terminal() || is_file && fchmod(stream, Mode::RUSR | Mode::WUSR).is_ok()
 }
 
 /// A message as it is printed. Its further lines begin with a mark, so that a text which it quotes

@@ -10,6 +10,7 @@ use super::origins;
 use crate::cluster::api::Api;
 use crate::cluster::security::{Principal, Role};
 use crate::cluster::types::errors::{Code, Problem};
+use crate::dashboard::confidential::IS_HIDDEN;
 
 /// Authenticates the sender of a request, and attaches the result to the request.
 ///
@@ -93,7 +94,7 @@ pub(crate) async fn require(
                 it.name, it.role
             ),
         )),
-        Some(_) => Ok(next.run(request).await),
+        Some(it) => Ok(IS_HIDDEN.scope(it.role == Role::Viewer, next.run(request)).await),
     }
 }
 

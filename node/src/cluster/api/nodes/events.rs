@@ -21,6 +21,7 @@ use crate::cluster::api::apps::activity::summaries;
 use crate::cluster::api::http::auth;
 use crate::cluster::types::Event;
 use crate::cluster::types::errors::{Code, Problem};
+use crate::dashboard::confidential::IS_HIDDEN;
 
 /// Maximum number of clients that receive events from a node at once.
 const LISTENERS_MAX: usize = 256;
@@ -36,7 +37,7 @@ const UNBUFFERED: [(&str, &str); 1] = [("x-accel-buffering", "no")];
 #[derive(Debug)]
 pub(crate) struct Events {
     listeners: Arc<Semaphore>,
-    sender: broadcast::Sender<Arc<str>>,
+    sender: broadcast::Sender<Arc<Event>>,
     looks: AtomicBool,
 }
 
@@ -73,33 +74,38 @@ pub(crate) async fn events(
     let token = auth::bearer(&headers).map(str::to_owned);
     // The token can be revoked while the client is connected.
     let may_listen = move || api.access().principal(token.as_deref()).is_some();
-    let stream = stream(first, receiver, permit).take_while(move |_| ready(may_listen()));
+    // The stream outlasts the request, which knows the role.
+    let is_hidden = IS_HIDDEN.try_get().unwrap_or(true);
+    let line = move |event: Arc<Event>| {
+        let text = IS_HIDDEN.sync_scope(is_hidden, || serde_json::to_string(&*event));
+        Ok::<_, Infallible>(Line::default().data(text.expect("plain data")))
+    };
+    let stream = stream(first, receiver, permit).take_while(move |_| ready(may_listen())).map(line);
     Ok((UNBUFFERED, Sse::new(stream).keep_alive(KeepAlive::default())))
 }
 
 fn stream(
-    first: Vec<Arc<str>>,
-    receiver: broadcast::Receiver<Arc<str>>,
+    first: Vec<Arc<Event>>,
+    receiver: broadcast::Receiver<Arc<Event>>,
     permit: OwnedSemaphorePermit,
-) -> impl Stream<Item = Result<Line, Infallible>> {
+) -> impl Stream<Item = Arc<Event>> {
     let begin = (first.into_iter(), receiver, permit);
     unfold(begin, |(mut first, mut receiver, permit)| async move {
-        let text = match first.next() {
-            Some(text) => text,
+        let event = match first.next() {
+            Some(event) => event,
             None => match receiver.recv().await {
-                Ok(text) => text,
+                Ok(event) => event,
                 // The client has missed an event. Its next connection begins with the whole state
                 // again.
                 Err(RecvError::Lagged(_) | RecvError::Closed) => return None,
             },
         };
-        let line = Line::default().data(&*text);
-        Some((Ok(line), (first, receiver, permit)))
+        Some((event, (first, receiver, permit)))
     })
 }
 
 /// The current state as events, without the parts that cannot be read.
-async fn now(api: &Api) -> Vec<Arc<str>> {
+async fn now(api: &Api) -> Vec<Arc<Event>> {
     // If no master answers, each of these takes ten seconds. One after the other, they would take
     // as long as the whole request may.
     let (cluster, nodes, apps) = tokio::join!(api.cluster_info(), api.node_entries(), api.apps());
@@ -115,8 +121,7 @@ async fn now(api: &Api) -> Vec<Arc<str>> {
     if let Ok((apps, _)) = apps {
         events.push(Event::Apps(summaries(api, &apps).await));
     }
-    let text = |event: &Event| serde_json::to_string(event).expect("plain data").into();
-    events.iter().map(text).collect()
+    events.into_iter().map(Arc::new).collect()
 }
 
 /// Sends an event for each change, as long as a client is connected.
@@ -167,10 +172,11 @@ mod tests {
         let events = Events::new();
         let permit = events.listeners.clone().try_acquire_owned().expect("there is room");
         let receiver = events.sender.subscribe();
-        let mut stream = Box::pin(stream(vec!["first".into()], receiver, permit));
+        let event = || Arc::new(Event::Apps(Vec::new()));
+        let mut stream = Box::pin(stream(vec![event()], receiver, permit));
         assert!(stream.next().await.is_some());
-        for number in 0..=WAITING_MAX {
-            events.sender.send(number.to_string().into()).expect("somebody listens");
+        for _ in 0..=WAITING_MAX {
+            events.sender.send(event()).expect("somebody listens");
         }
         assert!(stream.next().await.is_none(), "it has missed one");
         drop(stream);

@@ -362,6 +362,11 @@ pub(crate) async fn list(
         let drained = drained.map(|(node, _)| node_text(*node)).collect();
         mark_planned(&mut all.incidents, &apps, &drained);
     }
+    let can_quote =
+        |it: &&mut Incident| matches!(it.kind, IncidentKind::Exit | IncidentKind::RollBack);
+    for incident in all.incidents.iter_mut().filter(can_quote) {
+        crate::dashboard::confidential::hide(&mut incident.text);
+    }
     let nodes = api.backend().nodes().into_iter();
     let addresses: BTreeMap<_, _> = nodes.map(|it| (node_text(it.node), it.listen)).collect();
     for incident in &mut all.incidents {

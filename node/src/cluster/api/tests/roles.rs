@@ -208,6 +208,34 @@ async fn each_role_may_do_what_it_may_and_nothing_else() {
 }
 
 #[tokio::test]
+async fn a_viewer_sees_no_reason_of_a_failure_because_it_can_quote_a_record() {
+    use futures_util::StreamExt as _;
+    let folder = TempDir::new().expect("there is a folder");
+    let file = TokenFile::at(folder.path().join("tokens.json"));
+    for role in [Role::Viewer, Role::Operator] {
+        let token = file.create(&role.to_string(), role).expect("it is made");
+        let double = Arc::new(Double::new(1));
+        let failed = gear_core::control::AppOutcome::Failed { reason: "s3cr3t".into() };
+        double.apps.lock().expect("not poisoned")[0].outcome = Some(failed);
+        let access = Access::new(Some(file.clone()), None, false).expect("it can be read");
+        let router = router(api(&double, access, None));
+        for path in ["apps", "apps/1", "apps/1/versions", "apps/1/errors", "events"] {
+            let mut request = request("GET", &format!("/api/v1/{path}"), Body::empty());
+            let value = format!("Bearer {token}").parse().expect("it is one");
+            request.headers_mut().insert("authorization", value);
+            let body = router.clone().oneshot(request).await.expect("it answers").into_body();
+            // The apps are the third event.
+            let last = body.into_data_stream().take(3).collect::<Vec<_>>().await.pop();
+            let last = last.expect("it has a body").expect("it is whole");
+            let says = if role == Role::Viewer { "only the role `operator`" } else { "s3cr3t" };
+            let body = String::from_utf8_lossy(&last);
+            assert!(body.contains(says), "{path} as {role}: {body}");
+            assert_eq!(body.contains("s3cr3t"), role == Role::Operator, "{path}: {body}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_viewer_sees_the_names_of_options_and_not_their_values() {
     let folder = TempDir::new().expect("there is a folder");
     let file = TokenFile::at(folder.path().join("tokens.json"));

@@ -12,11 +12,13 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
+use gear_connectors::internal::durable::{self, PRIVATE_FILE};
 use gear_core::app::{AppMaster, Outcome, QuarantineRequest, QuarantineResult, Stage};
 use gear_core::collect::CollectMap;
 use gear_core::dag::Edge;
@@ -33,15 +35,18 @@ use tokio::runtime::Builder;
 use tokio::sync::{oneshot, watch};
 
 use super::executor::ExecutorStatus;
-use super::{RunError, TICK};
+use super::{RunError, TICK, whole};
 use crate::dashboard::activity::{AppState, AppSummary, Dag, Recorder, since_epoch};
 use crate::job::report::Report;
 use crate::runtime::drivers::erased;
+use crate::runtime::print;
 use crate::runtime::quarantine::hex;
 use rest::Server;
 
 /// The number of the app. A process has only one.
 const APP: AppId = AppId(1);
+/// The file in the state folder that has the token.
+pub(super) const TOKEN_FILE: &str = "dashboard.token";
 /// Time between two reports of the app master.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -186,9 +191,23 @@ impl Dashboard {
         Ok(Self { address, shared, changes: Some(sender), thread })
     }
 
-    /// The address for a browser, with the token.
-    pub(super) fn url(&self) -> String {
-        format!("http://{}/#token={}", self.address, self.shared.token)
+    /// Prints the address for a browser. If others may read that, the token goes to a file in the
+    /// state folder instead.
+    pub(super) fn announce(&self, state: &Path) -> Result<(), RunError> {
+        let (address, token) = (self.address, &self.shared.token);
+        if print::make_private(rustix::stdio::stderr()) {
+            print::tell(format_args!("dashboard: http://{address}/#token={token}"));
+            return Ok(());
+        }
+        let file = state.join(TOKEN_FILE);
+        durable::write(&file, token.as_bytes(), PRIVATE_FILE).map_err(|error| {
+            RunError::StateFolder { folder: state.into(), reason: error.to_string() }
+        })?;
+        print::tell(format_args!(
+            "dashboard: http://{address}/ with the token in {}",
+            whole(&file)
+        ));
+        Ok(())
     }
 
     /// True if a user has asked the job to stop.
