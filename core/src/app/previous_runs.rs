@@ -1,6 +1,6 @@
 //! What the earlier runs of a job mean for the run that starts now.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -22,6 +22,8 @@ pub struct EarlierRuns {
     /// The job to which the log belongs.
     pub identity: Option<Identity>,
     finished: Option<FinishedRun>,
+    /// The sources that had read records when a run ended without having finished.
+    interrupted: BTreeSet<String>,
     /// The fences that another fence follows.
     idle_fences: Vec<LogNumber>,
 }
@@ -75,14 +77,18 @@ impl EarlierRuns {
         let last = records.values().rev().find_map(|record| record.as_ref().ok());
         let identity = last.map(Record::identity).cloned();
         let mut history = settle(records);
-        let last = history.epochs.pop().filter(|(_, record)| record.finished);
+        let last = history.epochs.pop();
+        let tasks = last.iter().filter(|(_, it)| !it.finished).flat_map(|(_, it)| &it.tasks);
+        let has_read = tasks.filter(|(_, task)| task.records > 0 && !task.finished);
+        let interrupted = has_read.map(|(key, _)| key.uid.clone()).collect();
+        let last = last.filter(|(_, record)| record.finished);
         let finished = last.map(|(number, record)| {
             let visible = record.sinks_committed.max(history.closed.unwrap_or_default());
             FinishedRun { number, is_closed: visible >= record.epoch, record }
         });
         let is_fence = |number| matches!(records.get(&number), Some(Ok(Record::Fence(_))));
         let idle = records.keys().copied().filter(|it| is_fence(*it) && is_fence(it.next()));
-        Self { identity, finished, idle_fences: idle.collect() }
+        Self { identity, finished, interrupted, idle_fences: idle.collect() }
     }
 
     /// Deletes the fences of runs that have written nothing else, except the last one. Such a run
@@ -99,6 +105,21 @@ impl EarlierRuns {
         self.finished.as_ref().map(|finished| finished.number)
     }
 
+    /// A source whose pipe an earlier run has read in part, if that run has left something that the
+    /// same input would double. Only the user knows whether the pipe begins again or goes on.
+    #[must_use]
+    pub fn interrupted_pipe<'a>(&self, job: &'a Job) -> Option<&'a str> {
+        let only_prints = job.sinks.iter().all(|sink| sink.connector.writes_stdout());
+        let is_pipe = |it: &&SourceInfo| {
+            !it.connector.rewinds() && (it.is_bounded || it.connector.reads_stdin())
+        };
+        let was_read = |it: &&SourceInfo| {
+            job.graph.processor(it.processor).is_some_and(|it| self.interrupted.contains(&it.uid))
+        };
+        let found = job.sources.iter().filter(is_pipe).find(was_read)?;
+        (!only_prints || !is_stateless(job)).then_some(&found.name)
+    }
+
     /// After [`RerunRefusal::InputChanged`]: lets the plan read only the new input. False if other
     /// input has changed, or if the job has state, whose results have become final at its end.
     ///
@@ -111,11 +132,7 @@ impl EarlierRuns {
         files: &mut dyn Files,
         plan: &mut AppPlan,
     ) -> Result<bool, SourceError> {
-        use ModelOp::{Arrival, Sink, Source, Step, Union};
-        let mut operators = job.model.nodes.iter().map(|node| &node.op);
-        let is_stateless =
-            operators.all(|op| matches!(op, Source | Arrival | Step(_) | Union | Sink));
-        let Some(finished) = self.finished.as_ref().filter(|_| is_stateless) else {
+        let Some(finished) = self.finished.as_ref().filter(|_| is_stateless(job)) else {
             return Ok(false);
         };
         // A new sink would lack the earlier input, and a source that follows now would repeat it.
@@ -164,6 +181,11 @@ impl EarlierRuns {
             None => Ok(NextRun::CloseThenStartOver),
         }
     }
+}
+
+fn is_stateless(job: &Job) -> bool {
+    use ModelOp::{Arrival, Sink, Source, Step, Union};
+    job.model.nodes.iter().all(|it| matches!(it.op, Source | Arrival | Step(_) | Union | Sink))
 }
 
 impl FinishedRun {

@@ -144,7 +144,9 @@ impl RestoreHooks {
         }
     }
 
-    pub(crate) fn has_added(&self) -> bool {
+    /// True if a finished job runs a second time, for input that is new.
+    #[must_use]
+    pub fn has_added(&self) -> bool {
         !self.added.is_empty()
     }
 

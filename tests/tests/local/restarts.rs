@@ -240,6 +240,45 @@ fn a_second_run_of_a_job_without_state_reads_only_the_new_files() {
 }
 
 #[test]
+fn a_finished_job_does_not_pass_its_result_off_as_that_of_another_program() {
+    let (room, expected) = room_with_text(1_000);
+    let _ = room.run(&["text.txt"]).ok();
+    let run = |script: &str| {
+        let mut command = std::process::Command::new("sh");
+        command.args(["-c", script, WORD_COUNT]).current_dir(room.path(""));
+        room.start_command(command).wait()
+    };
+    let _ = run(r#"cp "$0" job && ./job text.txt"#).ok().says(&["had finished"]);
+    run("echo >>job && ./job text.txt").refused(&["its program has changed", "--fresh"]);
+    let _ = run("./job text.txt --fresh && ./job text.txt").ok();
+    assert_eq!(room.table("out").len(), expected.words.len());
+}
+
+#[test]
+fn after_an_interrupt_the_user_says_whether_a_pipe_begins_again_or_goes_on() {
+    for (option, count) in [("--fresh", "1"), ("--pipe-continues", "2")] {
+        let room = Room::new(WORD_COUNT);
+        let start = |options: &[&str]| {
+            let (reader, mut writer) = std::io::pipe().unwrap();
+            std::io::Write::write_all(&mut writer, b"monday\n").unwrap();
+            let mut command = room.command(&[&["-", "--epoch-interval=20ms"], options].concat());
+            command.stdin(reader);
+            (room.start_command(command), writer)
+        };
+        let (mut job, _open) = start(&[]);
+        let has_state = || !room.files("gear-state").keys().all(|it| !it.contains("state/"));
+        assert!(job.wait_until(has_state), "{}", job.err());
+        job.interrupt();
+        let _ = job.wait();
+        let job = start(&[]).0;
+        job.wait().refused(&["a part of its pipe", "--fresh", "--pipe-continues"]);
+        let job = start(&[option]).0;
+        let _ = job.wait().ok();
+        assert_eq!(room.table("out")["monday"], count);
+    }
+}
+
+#[test]
 fn a_pipe_is_new_at_each_start() {
     let run = |room: &Room, program: &[&str], text: &str| {
         room.write("input", text);

@@ -101,8 +101,8 @@ enum Command {
     Savepoint(ClusterCommand<savepoints::Savepoint>),
     /// Delete the state of an app that has ended
     ///
-    /// After that, the app cannot be restarted. If it was killed or has failed, committed output
-    /// that is not visible yet is lost.
+    /// After that, the app cannot be restarted. If it was killed or has failed, it is refused,
+    /// because committed output may not be visible yet.
     Delete(ClusterCommand<savepoints::Delete>),
     /// Show, replay or delete the quarantined records of an app
     Quarantine(ClusterCommand<apps::Quarantine>),

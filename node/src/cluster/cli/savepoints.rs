@@ -31,6 +31,10 @@ pub(super) struct Delete {
     /// Number or name of the app; if the masters do not know it, its folder in the checkpoint store
     #[arg(value_name = "ID")]
     app: String,
+
+    /// Also delete committed output that may not have been delivered
+    #[arg(long)]
+    discard_output: bool,
 }
 
 /// An app that has stopped, with the savepoint of its last epoch.
@@ -63,7 +67,8 @@ pub(super) async fn savepoint(client: &Client, what: &Savepoint, mut out: Output
 
 pub(super) async fn delete(client: &Client, what: &Delete, mut out: Output<'_>) -> CliResult {
     let client = client.clone().within(SAVEPOINT_TIME_MAX);
-    out.done(&client.delete(&(path(&what.app) + "/state")).await?)
+    let state = format!("{}/state?discard_output={}", path(&what.app), what.discard_output);
+    out.done(&client.delete(&state).await?)
 }
 
 async fn list(client: &Client, app: &str) -> CliResult<Vec<SavepointInfo>> {

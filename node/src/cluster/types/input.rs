@@ -227,6 +227,16 @@ pub(crate) struct RecordsQuery {
     pub limit: Option<u64>,
 }
 
+/// What may be lost with the state of an app.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct DeleteQuery {
+    /// Also delete committed output that may not have been delivered.
+    #[serde(default)]
+    pub discard_output: bool,
+}
+
 /// Which metrics to return.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]

@@ -32,9 +32,10 @@ pub(crate) use cluster::{
 pub(crate) use declared::{Applied, ApplyAction, ApplyRequest};
 pub(crate) use incidents::{Incident, IncidentKind, Incidents, IncidentsQuery};
 pub(crate) use input::{
-    ChangePreview, Event, HistoryQuery, LogsQuery, MetricFamily, MetricSample, MetricsQuery,
-    ProbeSeen, RecordsQuery, RollbackRequest, SavedState, SavepointRequest, SavepointTaken,
-    ScaleRequest, SubmitRequest, Submitted, UpdateRequest, ViewQuery, VotersRequest,
+    ChangePreview, DeleteQuery, Event, HistoryQuery, LogsQuery, MetricFamily, MetricSample,
+    MetricsQuery, ProbeSeen, RecordsQuery, RollbackRequest, SavedState, SavepointRequest,
+    SavepointTaken, ScaleRequest, SubmitRequest, Submitted, UpdateRequest, ViewQuery,
+    VotersRequest,
 };
 
 pub(crate) use jobs::{DescribeRequest, JobDescription, Uploaded, dag_of};

@@ -43,8 +43,10 @@ impl StateLock {
             folder: folder.into(),
             reason: error.to_string(),
         };
-        let is_own =
-            |name: &str| ["lock", CACHE_NAME, super::dashboard::TOKEN_FILE].contains(&name);
+        let is_own = |name: &str| {
+            ["lock", CACHE_NAME, super::dashboard::TOKEN_FILE, super::program::OBJECT]
+                .contains(&name)
+        };
         durable::create_private_parts(folder, &STATE_PARTS, is_own).map_err(unusable)?;
         let path: PathBuf = folder.join("lock");
         let mut file = OpenOptions::new()

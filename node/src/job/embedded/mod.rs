@@ -4,11 +4,13 @@ mod arguments;
 mod dashboard;
 mod debug_text;
 mod earlier;
+mod error;
 mod executor;
 mod fresh;
 mod lock;
 mod mailbox;
 mod master;
+mod program;
 mod signals;
 mod slow_start;
 mod store;
@@ -16,7 +18,6 @@ mod store;
 mod tests;
 mod threads;
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -30,7 +31,7 @@ use gear_core::app::{
 };
 use gear_core::checkpoint::record::Identity;
 use gear_core::dsl::Job;
-use gear_core::effect::{IoError, Level, Place};
+use gear_core::effect::{Level, Place};
 use gear_core::executor::{Executor, Program};
 use gear_core::id::{ExecutorId, TaskId};
 use gear_core::message::Input;
@@ -44,13 +45,12 @@ use crate::runtime::drivers::IoThread;
 use crate::runtime::drivers::clock::wall;
 use crate::runtime::drivers::erased;
 use crate::runtime::drivers::guard::unwinds;
-use crate::runtime::drivers::store::{
-    CACHE_NAME, CheckpointStore, JobStore, StoreError, local_runtime,
-};
+use crate::runtime::drivers::store::{CACHE_NAME, CheckpointStore, JobStore, local_runtime};
 use crate::runtime::print::notice;
 pub(crate) use arguments::{Arguments, VaryingOption};
 use dashboard::Dashboard;
 use earlier::Earlier;
+pub use error::RunError;
 use mailbox::Mailbox;
 pub(crate) use master::{TICK, warn_of_slow_call};
 pub(crate) use signals::stop_on_interrupt;
@@ -75,157 +75,6 @@ impl ThreadChannels {
             Place::Executor(id) => &self.executors[id.0 as usize],
         }
     }
-}
-
-/// Why a job could not run or failed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum RunError {
-    /// The program is built so that a panic ends the process.
-    #[error(
-        "this program was built with panic = \"abort\", so a panic over a bad record would end it: \
-         build it with panic = \"unwind\""
-    )]
-    PanicAborts,
-    /// The state folder is in use.
-    #[error(
-        "the state folder {} is in use by process {holder}: wait for it, stop it, or take it over \
-         with --take-over",
-        whole(folder)
-    )]
-    InUse {
-        /// The folder.
-        folder: PathBuf,
-        /// The process that holds it.
-        holder: String,
-    },
-    /// The state folder cannot be used.
-    #[error(
-        "the state folder {} cannot be used: {reason}; correct this, or choose another folder with \
-         `--state`",
-        whole(folder)
-    )]
-    StateFolder {
-        /// The folder.
-        folder: PathBuf,
-        /// What the operating system said.
-        reason: String,
-    },
-    /// A source has nothing to read.
-    #[error("the source `{name}` cannot be read: {error}")]
-    Source {
-        /// The source.
-        name: String,
-        /// What is wrong.
-        error: IoError,
-    },
-    /// A sink cannot write to its place.
-    #[error("the sink `{name}` cannot write: {reason}")]
-    Output {
-        /// The sink.
-        name: String,
-        /// What is in the way, and what to do.
-        reason: String,
-    },
-    /// The user asked for exactly-once, which a source does not allow.
-    #[error(
-        "the source `{0}` cannot be read a second time, so the job cannot process its records \
-         exactly once: run it with --guarantee at-least-once, and expect a crash to lose the \
-         records in flight"
-    )]
-    NotRewindable(String),
-    /// A thread could not be started.
-    #[error("a thread could not be started: {0}")]
-    Thread(std::io::Error),
-    /// The checkpoint store cannot be used.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// The job failed.
-    #[error("{0}")]
-    Failed(Failure),
-    /// The epochs and output of earlier runs could not be removed.
-    #[error("the epochs and output of earlier runs cannot be removed: {0}")]
-    Fresh(String),
-    /// A run with `--fresh` was ended before it had removed everything.
-    #[error(
-        "a run with `--fresh` was ended before it had removed all epochs and output of the runs \
-         before it, so the job cannot continue from what is left: add `--fresh` again, which \
-         removes the rest and starts over"
-    )]
-    HalfRemoved,
-    /// The commit log of the earlier runs cannot be read.
-    #[error("the epochs of earlier runs cannot be read: {0}")]
-    Log(String),
-    /// The state folder belongs to a job with another name.
-    #[error(
-        "the state folder {} belongs to the job `{found}`, and this is `{ours}`: choose another \
-         folder with `--state`",
-        whole(folder)
-    )]
-    OtherJob {
-        /// The folder.
-        folder: PathBuf,
-        /// The name of the job whose state it is.
-        found: String,
-        /// The name of this job.
-        ours: String,
-    },
-    /// The state folder belongs to this job, but with other options.
-    #[error(
-        "the state folder {} belongs to this job with other options{differences}. Start the job \
-         with the options that it had, or choose another folder with `--state` or another URL with \
-         `--checkpoints`, or discard the state and its output with `--fresh`",
-        whole(folder)
-    )]
-    OtherOptions {
-        /// The folder.
-        folder: PathBuf,
-        /// What differs: the end of a sentence.
-        differences: String,
-    },
-    /// The job had finished, and its input has changed since then.
-    #[error(
-        "the job has finished in an earlier run, and its input has changed since then: {0}. To \
-         read all input again, add `--fresh`: this replaces the output of the earlier run. To keep \
-         that output, choose another state folder with `--state` or another URL with \
-         `--checkpoints`, and another folder for the output"
-    )]
-    InputChanged(String),
-    /// The job had finished, and this run would read new input from a pipe or a connection.
-    #[error(
-        "the job has finished in an earlier run, and this run would read new input, but the output \
-         of the earlier run is still there, for example {0}. To replace that output, add \
-         `--fresh`. To keep it, choose another state folder with `--state` or another URL with \
-         `--checkpoints`, and another folder for the output"
-    )]
-    OutputExists(String),
-    /// The dashboard cannot be served.
-    #[error(
-        "the dashboard cannot be served at {address}: {error}. Choose another address with \
-         `--dashboard=127.0.0.1:PORT`, or start the job without `--dashboard`"
-    )]
-    Dashboard {
-        /// The address.
-        address: SocketAddr,
-        /// What is in the way.
-        error: std::io::Error,
-    },
-    /// The quarantined records could not be written to a file.
-    #[error("the quarantined records cannot be written to a file: {0}")]
-    Quarantine(String),
-    /// A source of typed records has read all of its input, and has refused each record.
-    #[error(
-        "`{name}` has refused all of its {records} records, so the job's type or an option of the \
-         source does not fit the input; correct that, and start again with `--fresh`. {most}"
-    )]
-    AllRefused {
-        /// The source.
-        name: String,
-        /// How many records it has read.
-        records: u64,
-        /// The most frequent reason, with its first record.
-        most: String,
-    },
 }
 
 fn is_url(folder: &Path) -> bool {
@@ -316,6 +165,14 @@ pub(crate) fn run_with(
     let mut plan = plan(job, identity, options, &mut files)?;
     let next = earlier.next_or_added(job, &mut files, &mut plan)?;
     drop(watch);
+    if let Some(source) = earlier.runs.interrupted_pipe(job).filter(|_| !options.pipe_continues) {
+        return Err(RunError::InterruptedPipe(source.into()));
+    }
+    let has_input =
+        earlier.runs.finished().is_none() || next != NextRun::Continue || plan.heirs.has_added();
+    if has_input {
+        program::forget(objects.as_ref())?;
+    }
     match next {
         NextRun::Continue => {}
         NextRun::StartOver => start_over(&plan.identity, incarnation())?,
@@ -338,6 +195,13 @@ pub(crate) fn run_with(
     if !matches!(report.outcome, Outcome::Failed(_) | Outcome::Stopped { epoch: None }) {
         job.sinks.iter().for_each(|sink| sink.connector.clean_up());
     }
+    match report.outcome {
+        Outcome::Finished { .. } if has_input => program::note(objects.as_ref()),
+        Outcome::Finished { .. } | Outcome::AlreadyFinished { .. } => {
+            program::compare(objects.as_ref())?;
+        }
+        Outcome::Stopped { .. } | Outcome::Failed(_) => {}
+    }
     if matches!(report.outcome, Outcome::Finished { .. }) {
         store.clear_cache();
     }
@@ -350,9 +214,20 @@ pub(crate) fn run_with(
         );
         notice(Level::Warning, &text);
     }
+    add_quarantine(&mut report, objects.as_ref(), options, &mut files)?;
+    all_refused(job, &report).map_or(Ok(report), Err)
+}
+
+/// Describes the quarantined records in the report of a run, and exports them if asked.
+fn add_quarantine(
+    report: &mut Report,
+    objects: &dyn object_store::ObjectStore,
+    options: &RuntimeOptions,
+    files: &mut dyn Files,
+) -> Result<(), RunError> {
     // The counts of tasks lack what an earlier run has quarantined, if that one has finished.
     if report.quarantined > 0 || report.has_finished() {
-        match crate::runtime::quarantine::kinds(objects.as_ref()) {
+        match crate::runtime::quarantine::kinds(objects) {
             Ok(kinds) => {
                 report.refused.splice(0..0, kinds);
             }
@@ -367,10 +242,10 @@ pub(crate) fn run_with(
         }
     }
     for refused in report.refused.iter_mut().take(SHOWN_KINDS_MAX) {
-        refused.find_line(&mut files);
+        refused.find_line(files);
     }
     if let Some(target) = &options.quarantine {
-        let exported = crate::runtime::quarantine::export(objects.as_ref(), target);
+        let exported = crate::runtime::quarantine::export(objects, target);
         report.quarantine_file = exported.map_err(|error| {
             RunError::Quarantine(format!(
                 "{error}; only this file is missing, and the output of the job is not affected: \
@@ -378,7 +253,7 @@ pub(crate) fn run_with(
             ))
         })?;
     }
-    all_refused(job, &report).map_or(Ok(report), Err)
+    Ok(())
 }
 
 /// The error for a job that has finished, and of which a typed source has yielded no record.

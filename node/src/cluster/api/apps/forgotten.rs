@@ -17,10 +17,11 @@ use super::TAG;
 use super::savepoints;
 use super::submit::{StateFolder, ended};
 use crate::cluster::api::Api;
+use crate::cluster::api::http::extract::Params;
 use crate::cluster::metrics::since_epoch;
 use crate::cluster::security::{hex, random};
-use crate::cluster::types::Done;
 use crate::cluster::types::errors::{Code, Problem};
+use crate::cluster::types::{DeleteQuery, Done};
 
 /// How the folder of an app begins whose number follows.
 const NUMBERED: &str = "app-";
@@ -38,15 +39,16 @@ pub(crate) struct UnknownApp {
     pub(crate) log: History,
 }
 
-/// Deletes the state of an app that has ended: its epochs, its quarantined records, and committed
-/// output that is not visible yet. The app cannot be restarted after that. Refused while another
-/// app uses the state, and while there are savepoints.
+/// Deletes the state of an app that has ended: its epochs and its quarantined records. The app
+/// cannot be restarted after that. Refused while another app uses the state, while there are
+/// savepoints, and while committed output may not be visible yet.
 #[utoipa::path(delete, path = "/apps/{app}/state",
-    operation_id = "delete_state", tag = TAG, params(("app" = String, Path)),
+    operation_id = "delete_state", tag = TAG, params(("app" = String, Path), DeleteQuery),
     responses((status = 200, body = Done), (status = "default", body = Problem)))]
 pub(crate) async fn delete(
     State(api): State<Api>,
     Path(app): Path<String>,
+    Params(query): Params<DeleteQuery>,
 ) -> Result<Json<Done>, Problem> {
     let refused = |what: String| Problem::new(Code::Refused, what);
     // An app that the masters do not know need not have an epoch: a deletion that was interrupted
@@ -96,11 +98,25 @@ pub(crate) async fn delete(
             SILENCE_MIN.as_secs() / 60
         )));
     }
+    if !query.discard_output && has_waiting_output(&api.commit_log(&state).await?) {
+        return Err(refused(format!(
+            "`{state}` may have committed output that is not visible yet, because the app was \
+             killed or has failed. To deliver it, run `gear-node restart \
+             {app}`, and then stop the app. To lose it, add `--discard-output`"
+        )));
+    }
     // Without its commit log, the state cannot be used any more, even if the rest has to stay.
     objects.sort_by_key(|object| !is_in(object, LOG));
     savepoints::remove(&*store, objects).await.map_err(failed)?;
     api.backend().checkpoints().remove_empty_folders(&format!("apps/{state}")).await;
     Ok(Json(Done { done: format!("the state in `{state}` was deleted") }))
+}
+
+/// True if a sink has saved something in the last epoch, and its output is not known to be visible.
+fn has_waiting_output(log: &History) -> bool {
+    let last = log.epochs.last().map(|(_, record)| record);
+    let open = last.filter(|it| log.closed < Some(it.epoch));
+    open.is_some_and(|it| it.tasks.values().any(|task| !task.pending.is_empty()))
 }
 
 /// The folder of an app that the masters do not know, by its number or the name of the folder. None
@@ -239,7 +255,11 @@ mod tests {
         let double = Arc::new(Double::new(1));
         let api = api(&double, Access::everybody(), None);
         double.write_log(AppId(9), Epoch(7));
-        let ask = async || delete(State(api.clone()), Path("app-9".into())).await.map(drop);
+        let ask = async || {
+            delete(State(api.clone()), Path("app-9".into()), Params(DeleteQuery::default()))
+                .await
+                .map(drop)
+        };
         let problem = ask().await.expect_err("it has just written").to_string();
         assert!(problem.contains("another cluster"), "{problem}");
         let record = double.folder.path().join("checkpoints/apps/app-9/log/0000000001");
@@ -248,11 +268,30 @@ mod tests {
         assert_eq!(ask().await, Ok(()));
     }
 
+    #[test]
+    fn output_waits_until_the_app_has_stopped_with_its_epoch() {
+        use gear_core::checkpoint::record::{EpochRecord, TaskKey};
+        let task = TaskKey { uid: "out".into(), index: 0, parallelism: 1 };
+        let sink = gear_core::message::TaskSnapshot { pending: vec![1], ..Default::default() };
+        let waits = |tasks, closed| {
+            let record = EpochRecord { epoch: Epoch(7), tasks, ..EpochRecord::default() };
+            let epochs = vec![(gear_core::id::LogNumber(1), record)];
+            has_waiting_output(&History { epochs, closed, ..History::default() })
+        };
+        let output = || [(task.clone(), sink.clone())].into();
+        assert!(waits(output(), None) && waits(output(), Some(Epoch(6))));
+        assert!(!waits(output(), Some(Epoch(7))) && !waits([].into(), None));
+    }
+
     #[tokio::test]
     async fn what_an_interrupted_deletion_has_left_can_be_deleted() {
         let double = Arc::new(Double::new(1));
         let api = api(&double, Access::everybody(), None);
-        let ask = async || delete(State(api.clone()), Path("9".into())).await.map(drop);
+        let ask = async || {
+            delete(State(api.clone()), Path("9".into()), Params(DeleteQuery::default()))
+                .await
+                .map(drop)
+        };
         let folder = double.folder.path().join("checkpoints/apps/app-9/state");
         fs::create_dir_all(&folder).expect("it is ours");
         let left = File::create(folder.join("words")).expect("it is ours");
