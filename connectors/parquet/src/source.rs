@@ -33,6 +33,7 @@ pub fn parquet_source<T: Decodable>(
         options: ReadOptions::default(),
         is_plain: false,
         follows: false,
+        ignores_replaced: false,
         records: PhantomData,
     }
 }
@@ -43,6 +44,7 @@ pub struct ParquetSource<T> {
     options: ReadOptions,
     is_plain: bool,
     follows: bool,
+    ignores_replaced: bool,
     records: PhantomData<fn() -> T>,
 }
 
@@ -86,16 +88,24 @@ impl<T> ParquetSource<T> {
     }
 
     /// Also reads the files that appear later, each once. A local file is read when it has its
-    /// footer. A file that is replaced later causes a warning. One that cannot be read causes a
-    /// warning too, and is retried beside the others.
+    /// footer. A file that gets other content later stops the job. One that cannot be read causes a
+    /// warning, and is retried beside the others.
     #[must_use]
     pub const fn follow(mut self) -> Self {
         self.follows = true;
         self
     }
 
+    /// Only warns if a followed file gets other content, which is then not read.
+    #[must_use]
+    pub const fn ignore_replaced(mut self) -> Self {
+        self.ignores_replaced = true;
+        self
+    }
+
     fn arrivals(&self) -> Arrivals {
         Arrivals::new(self.patterns.clone(), Some(is_whole))
+            .ignoring_replaced(self.ignores_replaced)
     }
 
     /// The files, each once. Some programs leave empty ones.

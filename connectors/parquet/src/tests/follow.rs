@@ -19,7 +19,7 @@ fn follow(
     disk: &mut ModelDisk,
     seconds: u64,
 ) -> Result<(Vec<i64>, String), String> {
-    let source = parquet_source::<Row>(["in"]).follow();
+    let source = parquet_source::<Row>(["in"]).follow().ignore_replaced();
     if saved.is_empty() {
         let names = source.partitions(disk).map_err(|it| it.to_string())?;
         saved.extend(names.iter().map(|name| Partition::new(name)));

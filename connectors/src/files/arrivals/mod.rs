@@ -68,6 +68,7 @@ pub struct Arrivals {
     waits_for_state: bool,
     /// A file that cannot be read stops the task, because later ones must not overtake it.
     pub keeps_order: bool,
+    ignores_replaced: bool,
     lister: Lister,
     /// The paths of the files that the reader has.
     open: BTreeSet<String>,
@@ -82,6 +83,13 @@ impl Arrivals {
     #[must_use]
     pub fn new(patterns: Vec<String>, is_whole: Option<IsWhole>) -> Self {
         Self { patterns, is_whole, ..Self::default() }
+    }
+
+    /// With `true`, a file that gets other content only causes a warning.
+    #[must_use]
+    pub const fn ignoring_replaced(mut self, ignores: bool) -> Self {
+        self.ignores_replaced = ignores;
+        self
     }
 
     /// The file of a partition that is made here.
@@ -104,7 +112,10 @@ impl Arrivals {
             }
         }
         leave_out(&self.patterns, &mut found);
-        let new = self.admit(&found, &mut known, Time::ZERO, files).into_iter().map(|it| it.name);
+        // Overlapping patterns can list two versions of a file that is being replaced.
+        self.ignores_replaced = true;
+        let new = self.admit(&found, &mut known, Time::ZERO, files).unwrap_or_default();
+        let new = new.into_iter().map(|it| it.name);
         Ok([begins_at(ARRIVALS, &known.position())].into_iter().chain(new).collect())
     }
 
@@ -129,7 +140,7 @@ impl Arrivals {
             let synced = known.sync(self.state.as_deref_mut().filter(|_| !self.is_inherited))?;
             self.waits_for_state = synced.is_pending();
             if self.open.is_empty() && synced.is_ready() {
-                new = self.list(&mut known, cx);
+                new = self.list(&mut known, cx)?;
             }
             self.known = Some(known);
         }
@@ -143,18 +154,22 @@ impl Arrivals {
         Ok(new)
     }
 
-    fn list(&mut self, known: &mut Known, cx: &mut SourceContext<'_>) -> Vec<Partition> {
+    fn list(
+        &mut self,
+        known: &mut Known,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<Vec<Partition>, String> {
         let was_away = self.lister.outage.is_some();
         let found = self.lister.list(&self.patterns, cx.now, cx.files, &mut self.warnings);
         if let Some(error) = self.lister.outage.as_ref().filter(|_| !was_away) {
             self.warnings.push(format!("{error}; the source finds no new files until it answers"));
         }
-        let Some(found) = found else { return Vec::new() };
-        let new = self.admit(&found, known, cx.now, cx.files);
+        let Some(found) = found else { return Ok(Vec::new()) };
+        let new = self.admit(&found, known, cx.now, cx.files)?;
         if self.lister.is_complete {
             known.forget_missing(&found, cx.now);
         }
-        new
+        Ok(new)
     }
 
     /// The partitions for the new files of a listing.
@@ -164,7 +179,7 @@ impl Arrivals {
         known: &mut Known,
         now: Time,
         files: &mut dyn Files,
-    ) -> Vec<Partition> {
+    ) -> Result<Vec<Partition>, String> {
         let unfinished = std::mem::take(&mut self.unfinished);
         let (mut new, mut replaced) = (Vec::new(), Vec::new());
         for file in found.iter().filter(|file| file.len > 0) {
@@ -192,15 +207,22 @@ impl Arrivals {
         if let [first, others @ ..] = &replaced[..] {
             let more = others.first().map(|_| format!(", and {} other files too", others.len()));
             let of_azure = first.starts_with(AZURE.scheme).then_some(APPEND_BLOBS);
-            self.warnings.push(format!(
-                "`{}` was replaced{}. The source reads each name once, so it has missed the \
-                 new content if it had read the old one. Only then upload it under a new name{}",
+            let what = format!(
+                "`{}` was replaced{}. The source reads each name once, so it has missed the new \
+                 content if it had read the old one{}",
                 first.escape_debug(),
                 more.unwrap_or_default(),
                 of_azure.unwrap_or_default()
-            ));
+            );
+            if !self.ignores_replaced {
+                return Err(format!(
+                    "{what}. To read the new content too, move it to a new name, and start the job \
+                     again. To go on without it, give the source `.ignore_replaced()`"
+                ));
+            }
+            self.warnings.push(what);
         }
-        new
+        Ok(new)
     }
 
     /// When [`Self::poll`] has something to do. `None` if it never will.

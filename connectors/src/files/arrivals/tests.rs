@@ -17,7 +17,7 @@ struct Bucket {
 }
 
 fn followed() -> FilesSource {
-    source(["s3://b/in"]).follow()
+    source(["s3://b/in"]).follow().ignore_replaced()
 }
 
 impl Bucket {
@@ -75,15 +75,21 @@ fn a_restart_continues_within_an_object_and_one_that_was_deleted_is_named() {
 }
 
 #[test]
-fn a_blob_of_azure_that_grows_is_named_as_a_possible_append_blob() {
-    let (mut disk, mut known) = (ModelDisk::new(0), Known::default());
-    let mut arrivals = Arrivals::new(vec!["az://logs".into()], None);
-    for content in ["1\n", "1\n2\n"] {
-        disk.put("az://logs/PT1H.json", content);
-        let found = disk.list("az://logs").unwrap();
-        arrivals.admit(&found, &mut known, Time::ZERO, &mut disk);
+fn an_object_with_other_content_stops_the_job_until_it_has_a_new_name() {
+    let (mut disk, connector) = (ModelDisk::new(0), source(["az://logs"]).follow());
+    disk.put("az://logs/PT1H.json", "1\n");
+    let mut reader = start(&connector, &[], &mut disk);
+    assert_eq!(more(&mut reader, &mut disk), lines("1"));
+    let positions = saved(&reader);
+    disk.put("az://logs/PT1H.json", "2\n3\n");
+    for _ in 0..2 {
+        let mut reader = start(&connector, &positions, &mut disk);
+        let error = read(&mut reader, &mut disk, usize::MAX, text).unwrap_err();
+        assert!(error.contains("append blob") && error.contains("a new name"), "{error}");
     }
-    assert!(arrivals.notice().is_some_and(|it| it.contains("append blob")));
+    disk.remove("az://logs/PT1H.json");
+    disk.put("az://logs/corrected.json", "2\n3\n");
+    assert_eq!(more(&mut start(&connector, &positions, &mut disk), &mut disk), lines("2 3"));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
-use gear_core::time::WallTime;
+use gear_core::time::{Duration, Time, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::fingerprint::{Fingerprint, ReadBytes, TAIL_BYTES};
@@ -137,6 +137,9 @@ impl Scope {
     pub(crate) const BESIDE_LOG: Self = Self::BesideLog { in_doubt: false, is_let_go: false };
 }
 
+/// A compressed file that ends too early, and has not grown for this long, is damaged.
+const ARCHIVE_PAUSE_MAX: Duration = Duration::from_secs(60);
+
 /// A followed log, and how far it has been read.
 #[derive(Default)]
 pub(crate) struct Tail {
@@ -146,6 +149,11 @@ pub(crate) struct Tail {
     pub(crate) history: History,
     /// True if the current file is compressed: such a file gets no more data.
     pub(crate) is_compressed: bool,
+    /// True if the file has come compressed, and is not an old file of a log. Its partition ends
+    /// with its compressed data.
+    pub(crate) is_archive: bool,
+    /// The length at which such a file has ended too early.
+    unfinished_len: Option<u64>,
     /// True if the current file holds what was read from another one before: a copy, or the same
     /// data compressed.
     is_copy: bool,
@@ -189,6 +197,37 @@ impl Tail {
         self.history.begin();
     }
 
+    /// The first bytes of the current file show that it is compressed.
+    pub(crate) fn note_compression(&mut self) {
+        if self.cursor.at == self.cursor.path {
+            (self.is_archive, self.is_compressed) = (true, true);
+            // A later file under its name is another archive, or an old file of a log.
+            self.keep_to_one_file();
+        }
+    }
+
+    /// The compressed data of the file is wrong. True if its writer may not have finished it.
+    pub(crate) fn awaits_rest_of_archive(&mut self, now: Time, files: &mut dyn Files) -> bool {
+        let file = files.stat(&self.cursor.at).ok().filter(|_| self.is_archive);
+        // What has been decoded counts, because the file may have grown since.
+        let read = self.cursor.coded.as_ref().map(|it| it.bytes_read());
+        let Some(len) = file.map(|it| read.unwrap_or(it.len)) else { return false };
+        if self.unfinished_len.replace(len) != Some(len) {
+            self.polling.note_data(now);
+        }
+        self.cursor.forget_text();
+        self.polling.quiet_for(now) < ARCHIVE_PAUSE_MAX
+    }
+
+    /// True if an archive is as short as when it ended too early, and may still grow.
+    pub(crate) fn is_as_unfinished(&self, now: Time, files: &mut dyn Files) -> bool {
+        self.cursor.form.is_none()
+            && self.unfinished_len.is_some_and(|len| {
+                self.polling.quiet_for(now) < ARCHIVE_PAUSE_MAX
+                    && files.stat(&self.cursor.at).is_ok_and(|it| it.len == len)
+            })
+    }
+
     pub(crate) const fn is_alone(&self) -> bool {
         matches!(self.scope, Scope::OneFile)
     }
@@ -215,7 +254,7 @@ impl Tail {
             if !matches!(form, Form::Coded { compression: Some(_) }) {
                 return Err(self.cursor.other_form());
             }
-            // Earlier versions of Gear followed compressed files, which are skipped now.
+            // A stored position can count the compressed bytes.
             self.cursor.done = true;
         }
         if let Form::Plain { mark } = form {

@@ -51,6 +51,7 @@ const SPLITS_WANTED: u64 = 16 * 1_024;
 pub struct FilesSource<L: Line + ?Sized = str, F: Faults = NoFaults> {
     pub(super) patterns: Vec<String>,
     follow: bool,
+    ignores_replaced: bool,
     order: TimeOrder,
     /// The size of a partition, if the job has chosen one.
     split_bytes: Option<u64>,
@@ -66,6 +67,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
         Self {
             patterns,
             follow: false,
+            ignores_replaced: false,
             order: TimeOrder::Any,
             split_bytes: None,
             split_bytes_default: SPLIT_BYTES_DEFAULT,
@@ -91,8 +93,8 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     ///
     /// # Object stores
     /// An object is whole when it appears, so none of the rules for logs applies. It is read once,
-    /// also if it is compressed or ends without a line break. One that is replaced later causes a
-    /// warning. One that cannot be read causes a warning too, and is retried beside the others.
+    /// also if it is compressed or ends without a line break. One that gets other content later
+    /// stops the job. One that cannot be read causes a warning, and is retried beside the others.
     ///
     /// # Rotation
     /// When a job first starts, it records each log's first file. So a rotation may also come
@@ -155,7 +157,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// - `app.log.1`, and names with a date at their end, such as `app.log-20240102`: before
     ///   `app.log`, the oldest first, if the patterns match them.
     /// - Names with a date before the extension, such as `app-2024-01-02.log` or
-    ///   `app.2024-01-02.1.log`: like any other file. Compressed ones are skipped with a warning.
+    ///   `app.2024-01-02.1.log`: like any other file.
     /// - Names with up to three digits before the extension: `app.1.log`, `app-1.log`, `app_1.log`,
     ///   `app1.log`: the same.
     ///
@@ -181,7 +183,9 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     ///   `app.log.1`, is a new file.
     /// - The first file such as `app.log.1` that appears while a program writes to `app.log` counts
     ///   as a copy of that log, and is not read again. Do not give such a name to other data.
-    /// - Other compressed files, and files that are not text, are skipped with a warning.
+    /// - Any other compressed file is read once, to the end of its compressed data. If that is cut
+    ///   off, and the file has not grown for a minute, the job fails. Expand it only elsewhere.
+    /// - Files that are not text are skipped with a warning.
     /// - If this user may not read a file in a folder, a warning names it, and the source reads it
     ///   as soon as that changes.
     ///
@@ -205,6 +209,13 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     #[must_use]
     pub const fn follow(mut self) -> Self {
         self.follow = true;
+        self
+    }
+
+    /// Only warns if a followed object gets other content, which is then not read.
+    #[must_use]
+    pub const fn ignore_replaced(mut self) -> Self {
+        self.ignores_replaced = true;
         self
     }
 
@@ -365,6 +376,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
         FilesSource {
             patterns: self.patterns,
             follow: self.follow,
+            ignores_replaced: self.ignores_replaced,
             order: self.order,
             split_bytes: self.split_bytes,
             split_bytes_default: self.split_bytes_default,
@@ -442,7 +454,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// What follows the patterns in object stores.
     pub(super) fn arrivals(&self) -> Arrivals {
         let objects = self.patterns.iter().filter(|it| self.follow && is_object(it));
-        Arrivals::new(objects.cloned().collect(), None)
+        Arrivals::new(objects.cloned().collect(), None).ignoring_replaced(self.ignores_replaced)
     }
 
     /// The partitions of a followed source: one for each log, and one for the files that appear

@@ -18,7 +18,7 @@ use crate::files::follow::names::uncompressed;
 use crate::files::follow::tail::Tail;
 use crate::files::text::access::bytes_at;
 use crate::files::text::cursor::{Cursor, Passing};
-use crate::files::text::decoded::{Coded, Piece, READ_BYTES_MIN, not_followed, refused};
+use crate::files::text::decoded::{Coded, Piece, READ_BYTES_MIN, refused};
 use crate::files::text::error::{CodedError, ReadError, is_missing, read_error};
 use crate::files::text::kind::{
     ARCHIVE_MARK, ARCHIVE_MARK_AT, Form, HEAD_BYTES, unmarked, without_data,
@@ -49,6 +49,25 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
         buffer: &mut Vec<u8>,
         cx: &mut SourceContext<'_>,
     ) -> Result<Fill, ReadError> {
+        match self.fill_from_file(buffer, cx) {
+            Err(error @ ReadError::Content { is_final: false, .. }) => {
+                buffer.clear();
+                let tail = self.parts.current_mut().tail_mut();
+                let waits = tail.is_some_and(|it| it.awaits_rest_of_archive(cx.now, cx.files));
+                if waits { Ok(Fill::Nothing) } else { Err(error) }
+            }
+            filled => filled,
+        }
+    }
+
+    fn fill_from_file(
+        &mut self,
+        buffer: &mut Vec<u8>,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<Fill, ReadError> {
+        if self.parts.current().tail().is_some_and(|it| it.is_as_unfinished(cx.now, cx.files)) {
+            return Ok(Fill::Nothing);
+        }
         match self.parts.current_mut() {
             Part::Tail(tail) if !tail.state.is_found() => return self.find_again(cx),
             Part::Split(split) if !split.is_once() => split.check(split.cursor.offset, cx.files)?,
@@ -173,7 +192,9 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
                 Ok(self.too_long(at, kept))
             }
             Piece::Later => Ok(Fill::Later),
-            Piece::Nothing if part.tail().is_some() => self.at_end(buffer, cx),
+            Piece::Nothing if part.tail().is_some_and(|it| !it.is_archive) => {
+                self.at_end(buffer, cx)
+            }
             Piece::Nothing => {
                 // Partitions after the first one are read by it too.
                 if let Some(split) = part.split().filter(|split| !split.is_once()) {
@@ -186,6 +207,7 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
                         part.cursor().path
                     )));
                 }
+                part.tail_mut().into_iter().for_each(|archive| archive.cursor.done = true);
                 Ok(Fill::Nothing)
             }
         }
@@ -264,10 +286,11 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
             Err(kind) if may_skip => return self.skip_refused(kind, cx).map(Some),
             Err(kind) => return Err(ReadError::refused(format!("{path}: {}", refused(kind)))),
         };
-        let cursor = self.parts.current().cursor();
-        let is_skipped = matches!(form, Form::Coded { compression: Some(_) })
-            && (self.parts.current().start() > 0
-                || self.parts.current().tail().is_some() && cursor.at == cursor.path);
+        let is_compressed = matches!(form, Form::Coded { compression: Some(_) });
+        if let Some(tail) = self.parts.current_mut().tail_mut().filter(|_| is_compressed) {
+            tail.note_compression();
+        }
+        let is_skipped = is_compressed && self.parts.current().start() > 0;
         if !is_skipped && !self.find_layout(cx)? {
             return self.at_end(&[], cx).map(Some);
         }
@@ -287,12 +310,12 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
         self.check_first_bytes(&head, cx.files)?;
         let part = self.parts.current_mut();
         match part.cursor().form {
-            Some(Form::Coded { compression: Some(compression) })
-                if part.tail().is_some()
-                    && (part.cursor().at == part.cursor().path || part.cursor().done) =>
-            {
-                self.warnings.push(not_followed(&part.cursor().path, compression));
-                part.cursor_mut().done = true;
+            _ if part.tail().is_some() && part.cursor().done => {
+                let path = &part.cursor().path;
+                self.warnings.push(format!(
+                    "{path} is compressed, and the job's position in it is not one in its text, so \
+                     it is skipped; put its lines under another name if they are needed"
+                ));
                 Ok(Some(Fill::Nothing))
             }
             // The first partition reads the whole file, because it can only be decoded in order.

@@ -101,6 +101,12 @@ impl<T, F> RecordsSource<T, F> {
         Self { files: self.files.follow(), ..self }
     }
 
+    /// Only warns if a followed object gets other content, which is then not read.
+    #[must_use]
+    pub fn ignore_replaced(self) -> Self {
+        Self { files: self.files.ignore_replaced(), ..self }
+    }
+
     /// The files are not in the order of their time, but for example in that of their keys: see
     /// [`FilesSource::in_any_order`].
     #[must_use]

@@ -9,7 +9,7 @@ use gear_core::effect::IoError;
 use super::decode::Decoder;
 use super::entry::Entry;
 use super::error::CodedError;
-use super::kind::{Compression, Encoding};
+use super::kind::Encoding;
 use super::layout::Rest;
 use super::lines::read_into;
 use super::preallocated::read_written;
@@ -553,14 +553,5 @@ pub(crate) fn refused(kind: &str) -> String {
     format!(
         "the file is {kind}, which cannot be read as lines; convert it to text, or leave it out of \
          the source's pattern"
-    )
-}
-
-/// Why a compressed file is not followed.
-pub(crate) fn not_followed(path: &str, compression: Compression) -> String {
-    format!(
-        "{path} is compressed with {} and cannot be followed, so it is skipped; read it with a \
-         source without `.follow()` if its lines are needed",
-        compression.name()
     )
 }

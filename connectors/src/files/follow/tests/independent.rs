@@ -46,7 +46,8 @@ fn each_log_is_followed_whatever_is_beside_it() {
             }
             lines(&names.map(line).join(" "))
         };
-        let written = write(&mut disk, "1");
+        let mut written = write(&mut disk, "1");
+        written.splice(..0, lines("old").into_iter().filter(|_| is_compressed));
         let connector = source(["logs"]).follow();
         let mut reader = start(&connector, &[], &mut disk);
         assert_eq!(sorted(&mut reader, &mut disk), written);

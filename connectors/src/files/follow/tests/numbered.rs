@@ -307,7 +307,8 @@ fn a_log_is_read_on_in_an_old_file_with_a_date_that_was_compressed_at_once() {
         disk.put(LOG, "one\n");
         let connector = source([pattern]).follow();
         let mut reader = start(&connector, &[], &mut disk);
-        assert_eq!(more(&mut reader, &mut disk), lines("one"), "{pattern}");
+        let first = "old ".repeat(if pattern == LOG { 0 } else { 10 }) + "one";
+        assert_eq!(more(&mut reader, &mut disk), lines(&first), "{pattern}");
         let positions = saved(&reader);
         disk.put(&old(11), gzip(b"one\ntwo\n"));
         disk.put(&old(12), gzip(b"three\n"));

@@ -275,6 +275,33 @@ pub(super) fn of_an_earlier_version(path: &str, read: u64, disk: &mut ModelDisk)
 }
 
 #[test]
+fn compressed_files_that_come_to_a_folder_are_read_once_also_while_they_are_written() {
+    let (mut disk, connector) = (ModelDisk::new(0), source(["logs"]).follow());
+    disk.put("logs/monday.gz", gzip(b"one\ntwo"));
+    let mut reader = start(&connector, &[], &mut disk);
+    assert_eq!(more(&mut reader, &mut disk), lines("one two"));
+    let words: String = (0..20_000).map(|it| format!("{it}\n")).collect();
+    let (packed, mut found) = (gzip(words.as_bytes()), Vec::new());
+    disk.put("logs/tuesday.gz", "");
+    for (number, piece) in packed.chunks(packed.len() / 5).enumerate() {
+        disk.append("logs/tuesday.gz", piece);
+        found.extend(more(&mut reader, &mut disk));
+        if number == 2 {
+            reader = start(&connector, &saved(&reader), &mut disk);
+        }
+    }
+    assert!(found == lines(&words.trim().replace('\n', " ")), "{} lines", found.len());
+    reader = start(&connector, &saved(&reader), &mut disk);
+    assert_eq!((more(&mut reader, &mut disk), reader.notice()), (vec![], None));
+
+    disk.put("logs/cut.gz", &gzip(b"three\n")[..12]);
+    assert_eq!(more(&mut reader, &mut disk), []);
+    pass(gear_core::time::seconds(61));
+    let error = read(&mut reader, &mut disk, usize::MAX, text).unwrap_err();
+    assert!(error.contains("logs/cut.gz: its gzip data is damaged"), "{error}");
+}
+
+#[test]
 fn a_compressed_file_that_an_earlier_version_followed_is_skipped() {
     let mut disk = ModelDisk::new(0);
     disk.put("logs/old.gz", gzip(b"zero\n"));
@@ -282,7 +309,7 @@ fn a_compressed_file_that_an_earlier_version_followed_is_skipped() {
     let old = [LOG, "logs/old.gz"].map(|path| of_an_earlier_version(path, 4, &mut disk));
     let mut reader = start(&source(["logs"]).follow(), &old, &mut disk);
     assert_eq!(more(&mut reader, &mut disk), lines("two"));
-    assert!(reader.notice().unwrap().contains("logs/old.gz is compressed with gzip"));
+    assert!(reader.notice().unwrap().contains("logs/old.gz is compressed"));
 }
 
 #[test]

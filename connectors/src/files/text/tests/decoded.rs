@@ -374,16 +374,14 @@ fn a_source_that_goes_on_deep_in_a_file_lets_other_tasks_have_their_turns() {
 }
 
 #[test]
-fn a_followed_file_may_be_in_utf_16_and_compressed_ones_are_skipped() {
+fn a_followed_file_may_be_in_utf_16() {
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let mut disk = disk(utf16("\u{feff}one\ntw"));
-    disk.put("in/b.gz", gzip(b"zero\n"));
     let connector = source(["in"]).follow();
     let mut reader = connector.source();
     let partitions = new(connector.partitions(&mut disk).unwrap());
     reader.open(&partitions, &mut cx(&mut disk)).unwrap();
     assert_eq!(read(&mut reader, &mut disk, usize::MAX, text).unwrap(), [line("one")]);
-    assert!(reader.notice().unwrap().contains("in/b.gz is compressed with gzip"));
     assert_eq!(reader.notice(), None);
     disk.append(PATH, &utf16("o\nthree\n"));
     let positions = saved(&reader);
