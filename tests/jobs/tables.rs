@@ -198,7 +198,7 @@ fn items(app: &mut App<Options>, source: &postgres::Database, slot: &str) {
         changes = changes.table(also, |it: Change<Item>, _| (None, it));
     }
     if lenient {
-        changes = changes.ignore_truncate().ignore_schema_changes();
+        changes = changes.ignore_truncate().ignore_schema_changes().allow_partial_publication();
     }
     let other = |url| postgres::connect(url).password_file(password);
     let target = target.map_or_else(|| source.clone(), other);
@@ -328,7 +328,7 @@ fn job(app: &mut App<Options>) -> Result<()> {
     }
     if lenient {
         database = database.rejects("refused");
-        changes = changes.ignore_truncate().ignore_schema_changes();
+        changes = changes.ignore_truncate().ignore_schema_changes().allow_partial_publication();
     }
     let slowly = move |_: &_| std::thread::sleep(Duration::from_micros(cost));
     let changes = app.source("changes", changes.slot(&slot)).inspect("slowly", slowly).fork();

@@ -52,8 +52,8 @@ pub(super) struct HeapTable {
 pub(super) enum UnseenChange {
     /// What the job has got is out of date, so it stops.
     Breaking(String),
-    /// A harmless migration looks the same, or the job's own type has changed. It warns, and
-    /// appends the second text, which says what the job misses.
+    /// Routine maintenance looks the same. It warns, and appends the second text, which says what
+    /// the job misses.
     Doubtful(String, &'static str),
 }
 
@@ -101,10 +101,10 @@ impl TableDefinition {
 }
 
 pub(super) fn new_column(name: &str) -> UnseenChange {
-    UnseenChange::Doubtful(
-        format!("has the column `{name}`, which is new to the job"),
-        "; it gets the value in an older row only with the next change of that row",
-    )
+    UnseenChange::Breaking(format!(
+        "has the column `{name}`, which is new to the job, and no change has its values in older \
+         rows"
+    ))
 }
 
 impl PgAttribute {
@@ -128,11 +128,10 @@ impl PgAttribute {
         } else if now.sent == self.sent && now.settings == self.settings {
             format!("has other values in `{name}`, which was rewritten by `ALTER TYPE .. USING`")
         } else {
-            return Some(UnseenChange::Doubtful(
-                format!("was rewritten, and its column `{name}` was altered"),
-                ". That is harmless, unless `USING` has computed other values: the job gets no \
-                 changes for those",
-            ));
+            format!(
+                "was rewritten, and its column `{name}` was altered, so `USING` may have computed \
+                 other values"
+            )
         };
         Some(UnseenChange::Breaking(what))
     }
@@ -142,7 +141,7 @@ impl PgAttribute {
 mod tests {
     use super::*;
 
-    /// Whether a job stops or warns after a change of a table with a key and one other column.
+    /// Whether a job stops after a change of a table with a key and one other column.
     fn verdict(change: impl FnOnce(&mut TableDefinition)) -> &'static str {
         let column = |number, name: &str| PgAttribute {
             sent: SentColumn { name: name.into(), type_oid: 23, modifier: -1 },
@@ -157,14 +156,13 @@ mod tests {
         change(&mut new);
         match old.differences(&new, |_| true)[..] {
             [] => "goes on",
-            [UnseenChange::Doubtful(..)] => "warns",
             [UnseenChange::Breaking(_), ..] => "stops",
             ref all => panic!("{all:?}"),
         }
     }
 
     #[test]
-    fn maintenance_goes_on_and_new_values_without_a_change_are_told() {
+    fn maintenance_goes_on_and_new_values_without_a_change_stop_the_job() {
         let rewrite = |it: &mut TableDefinition| it.heaps[0].file += 1;
         let convert = |it: &mut TableDefinition| (rewrite(it), it.columns[1].xmin += 1).0;
         let add = |it: &mut TableDefinition, number, has_missing| {
@@ -175,11 +173,11 @@ mod tests {
         assert_eq!(verdict(|it| it.columns[1].labels.push(8)), "goes on", "ADD VALUE");
         assert_eq!(verdict(|it| add(it, 4, false)), "goes on", "a column without a default");
         assert_eq!(verdict(|it| it.columns[0].is_key = false), "goes on", "no key for a moment");
-        assert_eq!(verdict(|it| add(it, 4, true)), "warns", "a column with a default");
-        assert_eq!(verdict(|it| (rewrite(it), add(it, 4, false)).0), "warns", "a volatile one");
-        assert_eq!(verdict(|it| add(it, 3, false)), "warns", "a new field for an old column");
-        assert_eq!(verdict(|it| (convert(it), it.columns[1].sent.type_oid = 20).0), "warns");
-        assert_eq!(verdict(|it| (convert(it), it.columns[1].settings += 1).0), "warns");
+        assert_eq!(verdict(|it| add(it, 4, true)), "stops", "a column with a default");
+        assert_eq!(verdict(|it| (rewrite(it), add(it, 4, false)).0), "stops", "a volatile one");
+        assert_eq!(verdict(|it| add(it, 3, false)), "stops", "a new field for an old column");
+        assert_eq!(verdict(|it| (convert(it), it.columns[1].sent.type_oid = 20).0), "stops");
+        assert_eq!(verdict(|it| (convert(it), it.columns[1].settings += 1).0), "stops");
         assert_eq!(verdict(convert), "stops", "USING with the same type");
         assert_eq!(verdict(|it| it.columns[1].number = 4), "stops", "a swapped column");
         assert_eq!(verdict(|it| it.columns[1].labels[0] = 8), "stops", "RENAME VALUE");

@@ -165,6 +165,7 @@ impl Database {
             tables: Vec::new(),
             ignores_truncate: false,
             ignores_schema_changes: false,
+            allows_partial_publication: false,
             keeps_rows: false,
             label: None,
             released: Arc::default(),
@@ -201,18 +202,19 @@ impl Database {
 ///   `Option` would always be empty.
 ///
 /// If the job has read the table before, it only warns. It also warns about an optional field
-/// without any column, and about a publication that leaves out a kind of change.
+/// without any column. A publication that leaves out a kind of change stops the job, unless it has
+/// [`Self::allow_partial_publication`].
 ///
 /// # Changes of the schema
 /// PostgreSQL sends no DDL. So the source saves what the catalog says about its tables, and
 /// compares that at each start and every two seconds. It also notices what happened while the job
 /// was stopped. For a table that is not kept:
 ///
-/// - A column is added, or the job's type gets a field: the job continues. Values in older rows
-///   cause no changes, so the source warns unless they are all null.
-/// - A column that the job reads gets a wider integer, a longer `varchar` or `numeric`, or `text`:
-///   the job continues. If that rewrites the table, it warns: `USING` could have computed other
-///   values.
+/// - A column is added, or the job's type gets a field: the job continues if all older rows have
+///   null there. Otherwise it stops, because their values cause no changes.
+/// - A column that the job reads gets a longer `varchar` or `numeric`, or `text`: the job goes on.
+///   If the table is rewritten, as for a wider integer, it stops: `USING` could have computed other
+///   values. With [`Self::keep_rows`], such tables heal instead.
 /// - Such a column is dropped, renamed, replaced by another one, made narrower, or converted with
 ///   `USING`; a label of its enum is renamed; the primary key gets other columns: the job stops,
 ///   unless it has `.ignore_schema_changes()`. Then it warns. A later start needs no such call.
@@ -229,6 +231,7 @@ pub struct Changes<Out> {
     tables: Vec<SourceTable<Out>>,
     ignores_truncate: bool,
     ignores_schema_changes: bool,
+    allows_partial_publication: bool,
     keeps_rows: bool,
     /// The argument of `read_again`.
     label: Option<String>,
@@ -337,6 +340,14 @@ impl<Out: Owned> Changes<Out> {
     #[must_use]
     pub const fn ignore_truncate(mut self) -> Self {
         self.ignores_truncate = true;
+        self
+    }
+
+    /// Accepts a publication that leaves out inserts, updates, deletes or `TRUNCATE`, as that of an
+    /// outbox does. A copy then differs from its table, until a kept one is read again.
+    #[must_use]
+    pub const fn allow_partial_publication(mut self) -> Self {
+        self.allows_partial_publication = true;
         self
     }
 

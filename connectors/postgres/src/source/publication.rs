@@ -238,13 +238,14 @@ impl PublishedTable {
     }
 
     /// A load between `SET UNLOGGED` and `SET LOGGED` sends nothing, and leaves only a new file.
-    /// So does a `TRUNCATE` that is not published, which a mirror has to follow.
+    /// So does a `TRUNCATE` that is not published, which a kept table has to follow.
     pub(super) fn unlogged_load(
         &self,
         old: &TableDefinition,
         new: &TableDefinition,
     ) -> Option<UnseenChange> {
-        let may_be_silent = !self.is_named || self.is_mirrored && !self.sends_truncate;
+        let may_be_silent =
+            !self.is_named || (self.is_mirrored || self.is_kept) && !self.sends_truncate;
         (may_be_silent && old.heap(old.oid) != new.heap(new.oid)).then(|| {
             UnseenChange::Doubtful(
                 "was rewritten or truncated, or has been unlogged".into(),
@@ -290,22 +291,47 @@ impl PublishedTable {
         defects
     }
 
-    /// What a copy of this table will lack, which may be intended.
-    pub(super) fn gaps<Out>(
+    /// Says which field has lost its column since `old`, though the values may still be there, and
+    /// what helps. A resync would give an `Option` null in all rows.
+    pub(super) fn orphaned_field<Out>(
         &self,
         wanted: &SourceTable<Out>,
-        publication: &Publication,
-    ) -> Vec<String> {
+        old: &TableDefinition,
+    ) -> Option<String> {
+        let sent = self.sent();
+        let is_orphaned = |name: &str| {
+            !wanted.shape.fields().is_empty()
+                && wanted.field(name, &[]).is_some()
+                && sent.iter().all(|it| !wanted.is_same_field(&it.name, name))
+        };
+        old.columns.iter().filter(|was| is_orphaned(&was.sent.name)).find_map(|was| {
+            let mut columns = self.catalog.columns().map(|it| &it.name);
+            let now = columns.find(|it| self.catalog.number_of(it) == was.number);
+            let (what, remedy) = match now {
+                _ if old.oid != self.table.oid => (
+                    "is not in the new table of that name".into(),
+                    "give the field an alias".into(),
+                ),
+                Some(now) if self.is_sent(now) => (
+                    format!("has got the name `{now}`"),
+                    format!("give the field `#[serde(alias = \"{now}\")]`"),
+                ),
+                Some(_) => ("is not published any more".into(), "publish it again".into()),
+                None => return None,
+            };
+            Some(format!(
+                "the column `{}` of `{}` {what}, so its field would be empty in all rows; \
+                 {remedy}, or take the field out of the job's type",
+                was.sent.name, wanted.name
+            ))
+        })
+    }
+
+    /// What a copy of this table will lack, which may be intended.
+    pub(super) fn gaps<Out>(&self, wanted: &SourceTable<Out>) -> Vec<String> {
         let (table, all) = (&self.table.sql, self.catalog.columns().cloned().collect::<Vec<_>>());
         let has = |field: &str| all.iter().any(|it| wanted.field(&it.name, &all) == Some(field));
         let empty = always_empty(&(wanted.without_column)(&has), format_args!("the table {table}"));
-        let kinds = publication.left_out.iter().map(|kind| {
-            format!(
-                "the publication `{}` leaves `{kind}` out, so the job gets no such change of \
-                 {table}",
-                publication.name
-            )
-        });
         let can_exchange = !self.is_kept && self.can_exchange_values();
         let exchange = can_exchange.then(|| {
             format!(
@@ -313,7 +339,7 @@ impl PublishedTable {
                  row when two rows exchange their values, unless the source has `.keep_rows()`"
             )
         });
-        kinds.chain(empty).chain(exchange).collect()
+        empty.into_iter().chain(exchange).collect()
     }
 }
 

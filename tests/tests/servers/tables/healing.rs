@@ -196,6 +196,29 @@ fn a_new_field_gets_its_values_and_a_renamed_one_keeps_them() {
 }
 
 #[test]
+fn a_renamed_column_or_a_publication_without_deletes_stops_the_job_before_its_copy_is_wrong() {
+    let items = Items::plain("stopping");
+    let job = items.copied(&[]);
+    items.sql("ALTER TABLE items RENAME name TO title; INSERT INTO items VALUES (4, 'd', 4)");
+    let _ = job.wait().refused(&["has got the name `title`", r#"alias = "title""#]);
+    assert_eq!(items.count("name IS NULL"), 0);
+    items.sql("ALTER TABLE items RENAME title TO name");
+    items.run("ALTER PUBLICATION PUB SET TABLE items (id, user_id)");
+    let _ = items.job(&[]).wait().refused(&["`name` of `items` is not published any more"]);
+    items.run("ALTER PUBLICATION PUB SET TABLE items");
+    drop(items.copied(&[]));
+    let mut job = items.copied(&[]);
+    items.run("ALTER PUBLICATION PUB SET (publish = 'insert, update, delete')");
+    job.wait_for_err("is published in another way");
+    items.sql("TRUNCATE items; INSERT INTO items VALUES (1), (2)");
+    items.await_equal(&mut job);
+    items.run("ALTER PUBLICATION PUB SET (publish = 'insert, update'); DELETE FROM items");
+    let _ = job.wait().refused(&["leaves `delete` out", "read_again"]);
+    items.run("ALTER PUBLICATION PUB SET (publish = 'insert, update, delete')");
+    drop(items.copied(&["--again=1"]));
+}
+
+#[test]
 fn a_lost_slot_heals_and_a_table_that_returns_to_the_job_begins_anew() {
     let items = Items::plain("slotless");
     items.run(&format!(

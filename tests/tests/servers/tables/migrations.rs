@@ -84,11 +84,11 @@ fn a_table_whose_copy_would_be_wrong_is_refused_but_one_that_is_being_read_only_
 fn a_field_finds_its_column_in_any_case_and_what_a_copy_will_lack_is_told() {
     let items = Items::published("alike", "", r#""ID" int PRIMARY KEY, other text, "userId" int"#);
     items.run("ALTER PUBLICATION PUB SET (publish = 'insert, update, truncate')");
-    let (mut job, rows) = (items.job(&[]), r#"SELECT "ID", NULL, "userId" FROM items"#);
+    let _ = items.job(&[]).wait().refused(&["leaves `delete` out", "allow_partial_publication"]);
+    let (mut job, rows) = (items.job(&["--lenient"]), r#"SELECT "ID", NULL, "userId" FROM items"#);
     items.await_rows(&mut job, rows);
     items.sql(r#"UPDATE items SET "userId" = 7"#);
     items.await_rows(&mut job, rows);
-    job.wait_for_err("leaves `delete` out");
     assert_eq!(job.err().matches("no column for the optional field `name`,").count(), 1);
 }
 
@@ -99,6 +99,7 @@ fn a_migration_that_changes_values_unseen_stops_the_job_whether_it_runs_or_not()
     let cases = [
         (swap, "has another column under the name `user_id`"),
         ("ALTER TABLE items ALTER user_id TYPE bigint USING 100 * user_id", "ALTER TYPE .. USING"),
+        ("ALTER TABLE items ALTER user_id TYPE text USING -user_id", "`user_id` was altered"),
         ("ALTER TYPE letter RENAME VALUE 'a' TO 'z'", "a label of its enum"),
         ("ALTER TABLE items DROP name", "has lost the column `name`"),
         ("ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (name)", "another primary"),
@@ -135,18 +136,16 @@ fn ordinary_migrations_and_maintenance_go_on() {
     let items = Items::published("ordinary", "", "id int PRIMARY KEY, name varchar(9), x int");
     let mut job = items.job(&[]);
     items.await_rows(&mut job, "SELECT id, name, NULL FROM items");
-    for (statements, says) in [
-        ("ALTER TABLE items ADD user_id int DEFAULT 5", "`user_id`, which is new to the job"),
-        ("VACUUM FULL items", ""),
-        ("ALTER TABLE items ALTER name TYPE varchar(20), ALTER name SET NOT NULL", ""),
-        ("CLUSTER items USING items_pkey; ALTER TABLE items ALTER name SET DEFAULT 'x'", ""),
-        ("ALTER TABLE items ALTER name TYPE text", ""),
-        ("ALTER TABLE items DROP x, ADD y float DEFAULT random()", ""),
-        ("ALTER TABLE items ALTER id TYPE bigint", "its column `id` was altered"),
+    for statements in [
+        "ALTER TABLE items ADD user_id int",
+        "VACUUM FULL items",
+        "ALTER TABLE items ALTER name TYPE varchar(20), ALTER name SET NOT NULL",
+        "CLUSTER items USING items_pkey; ALTER TABLE items ALTER name SET DEFAULT 'x'",
+        "ALTER TABLE items ALTER name TYPE text",
+        "ALTER TABLE items DROP x, ADD y float DEFAULT random()",
     ] {
         items.sql(statements);
-        job.wait_for_err(says);
-        items.sql("UPDATE items SET user_id = user_id + 1");
+        items.sql("UPDATE items SET user_id = coalesce(user_id, 0) + 1");
         items.await_equal(&mut job);
     }
 }

@@ -167,7 +167,48 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
             missing.extend(adviser.statements(published).await?);
             published.keep_sent(wanted)?;
         }
-        advice::demand(&missing)
+        advice::demand(&missing)?;
+        after.map_or(Ok(()), |position| self.check_names(position))?;
+        self.check_kinds(after.is_some())
+    }
+
+    /// Stops if a field of a kept table has lost its column, unless that was dropped.
+    fn check_names(&self, position: &Position) -> Result<()> {
+        if self.changes.ignores_schema_changes {
+            return Ok(());
+        }
+        for (published, wanted) in self.tables.iter().zip(&self.changes.tables) {
+            let PositionOrigin { tables, definitions, .. } = &*position.origin;
+            let known = tables.iter().find(|it| published.is_kept && it.name == wanted.name);
+            let old = known.and_then(|known| definitions.iter().find(|it| it.oid == known.oid));
+            if let Some(reason) = old.and_then(|old| published.orphaned_field(wanted, old)) {
+                return stop(reason);
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops if the publication leaves out a kind of change, unless the job wants that.
+    fn check_kinds(&self, has_begun: bool) -> Result<()> {
+        let are_kept = self.tables.iter().all(|it| it.is_kept);
+        // The catalog shows a `TRUNCATE`, and the source reads a kept table again then.
+        let is_needed =
+            |kind: &&&str| **kind != "truncate" || !are_kept && !self.changes.ignores_truncate;
+        let lacking = self.publication.left_out.iter().find(is_needed);
+        let Some(kind) = lacking.filter(|_| !self.changes.allows_partial_publication) else {
+            return Ok(());
+        };
+        let meanwhile = match (has_begun, are_kept) {
+            (false, _) => String::new(),
+            (true, true) => ", and give the source `.read_again(\"a new label\")`".to_owned(),
+            (true, false) => format!("; {BEGIN_AGAIN}"),
+        };
+        stop(format_args!(
+            "the publication `{}` leaves `{kind}` out, so a copy would lack those changes. Let it \
+             publish all kinds{meanwhile}. If the job is not to get them, give the source \
+             `.allow_partial_publication()`",
+            self.publication.name
+        ))
     }
 
     fn oids(&self) -> Vec<u32> {
@@ -254,7 +295,7 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
             let (connection, publication) = (&mut self.connection, &self.publication);
             let mut adviser = SetupAdviser { connection, publication, version: self.version };
             let mut lasting = published.defects(wanted, &oids);
-            lasting.extend(published.gaps(wanted, publication));
+            lasting.extend(published.gaps(wanted));
             lasting.extend(adviser.identity_warning(published).await?);
             lasting.extend((self.changes.keeps_rows && !published.is_kept).then(|| format!(
             "the rows of `{name}` are not kept. That needs a key, a publication of all changes, \
