@@ -402,7 +402,7 @@ fn another_warning_does_not_hide_why_a_task_has_failed() {
 fn an_app_that_lacks_an_option_says_how_to_give_it_one() {
     let failure = RecoveryError::MissingProcessor { uid: "seen".into() }.into();
     let text = with_advice(&failure, "words");
-    let advice = "with `--fresh`. On a cluster, give the job an option with `gear-node update \
-                  words BINARY -- ARGS`";
-    assert!(text.contains(advice), "{text}");
+    let advice =
+        "On a cluster, give the job an option with `gear-node update words BINARY -- ARGS`";
+    assert!(text.contains("`--drop-state`") && text.contains(advice), "{text}");
 }

@@ -420,8 +420,14 @@ fn a_known_answer_shows_whether_a_silent_service_works() {
     // The service works, so the records that wait are to blame.
     wait(&mut rig, seconds(10));
     (0..25).for_each(|_| reply(&mut rig, 0));
+    // Twenty failures in a row look like another outage, so the last six need another answer.
+    wait(&mut rig, millis(300));
+    give(&mut rig, &[401]);
+    reply(&mut rig, 0);
+    wait(&mut rig, seconds(10));
+    (0..6).for_each(|_| reply(&mut rig, 0));
     let pairs: Vec<_> = rig.records::<(u64, u64)>(0).into_iter().map(|(_, pair)| pair).collect();
-    assert_eq!(pairs, [(1, 2), (101, 2), (201, 2), (301, 2)]);
+    assert_eq!(pairs, [(1, 2), (101, 2), (201, 2), (301, 2), (401, 2)]);
     assert_eq!(refused(&mut rig, 1), 25);
 }
 
