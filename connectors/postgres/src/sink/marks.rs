@@ -53,8 +53,8 @@ impl<'a> BatchMarks<'a> {
         format!("job {job} in {}", self.table.sql)
     }
 
-    /// Notes that a job has written to the table. All of its tasks share this mark, so it must not wait
-    /// in the transaction of a batch.
+    /// Notes that a job has written to the table. All of its tasks share this mark, so it must not
+    /// wait in the transaction of a batch.
     pub(super) async fn note_job(&self, connection: &mut PgConnection, job: &str) -> Result<()> {
         let (marks, oid, writer) = (&self.sql, self.table.oid, escape_literal(&self.of_job(job)));
         let sql = format!(

@@ -214,7 +214,8 @@ impl Database {
 ///   null there. Otherwise it stops, because their values cause no changes.
 /// - A column that the job reads gets a longer `varchar` or `numeric`, or `text`: the job goes on.
 ///   If the table is rewritten, as for a wider integer, it stops: `USING` could have computed other
-///   values. With [`Self::keep_rows`], such tables heal instead.
+///   values. A `VACUUM FULL` between the same two comparisons looks alike. With
+///   [`Self::keep_rows`], such tables heal instead.
 /// - Such a column is dropped, renamed, replaced by another one, made narrower, or converted with
 ///   `USING`; a label of its enum is renamed; the primary key gets other columns: the job stops,
 ///   unless it has `.ignore_schema_changes()`. Then it warns. A later start needs no such call.

@@ -125,6 +125,8 @@ fn the_next_version_goes_on_after_a_column_of_the_target_was_dropped() {
     python::<()>(services, &["drop", "shop.narrowed", "after.user_id"]);
     items.sql("INSERT INTO items VALUES (4, 'd', 4)");
     let _ = job.wait().refused(&["user_id"]);
+    // Upserts of the narrow type would set the column to null.
+    python::<()>(services, &["drop", "rows.narrowed", "user_id"]);
     let mut job = items.job_with_lake(catalog, &["--narrow"]);
     job.wait_for_err("staged rows with `user_id`");
     assert!(job.wait_until(|| logged() == 4), "{}", job.err());

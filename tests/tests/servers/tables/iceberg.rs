@@ -262,7 +262,9 @@ fn a_copy_on_a_cluster_has_the_rows_of_postgres_after_kills_and_changes() {
 
     let _ = room.run(&["stop", "--cluster", &at, "3"]).ok();
     items.sql("DELETE FROM items WHERE id % 2 = 0");
-    cluster.submit(Path::new(TABLES), 2, &[&job[..], &["--replace-rows"]].concat());
+    // The job also appends each change to a table, which has the rows of the first app.
+    let again = [&job[..], &["--replace-rows", "--write-again"]].concat();
+    cluster.submit(Path::new(TABLES), 2, &again);
     cluster.wait_for("the rows are replaced", |_| {
         items.difference("TABLE items", &format!("TABLE {COPY}")) == "0"
             && is_copy(&items, "rows.clustered")

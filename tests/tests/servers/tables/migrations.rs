@@ -145,7 +145,14 @@ fn ordinary_migrations_and_maintenance_go_on() {
         "ALTER TABLE items DROP x, ADD y float DEFAULT random()",
     ] {
         items.sql(statements);
-        items.sql("UPDATE items SET user_id = coalesce(user_id, 0) + 1");
+        let update = "UPDATE items SET user_id = coalesce(user_id, 0) + 1";
+        items.sql(update);
+        items.await_equal(&mut job);
+        // An altered column and the next rewrite would together look like `USING`, which stops the
+        // job. A start reads the catalog, so the job sees each migration alone.
+        job.kill();
+        job = items.job(&[]);
+        items.sql(update);
         items.await_equal(&mut job);
     }
 }
