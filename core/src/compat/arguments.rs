@@ -23,6 +23,7 @@ enum ArgumentKind {
     AtMostOnce,
     DropState,
     FallBack,
+    WriteAgain,
     Other,
 }
 
@@ -78,6 +79,7 @@ impl JobArguments {
                 }
                 (DROP_STATE, "") => ArgumentKind::DropState,
                 ("--fall-back", "") => ArgumentKind::FallBack,
+                ("--write-again", "") => ArgumentKind::WriteAgain,
                 _ => ArgumentKind::Other,
             };
             arguments.push(JobArgument { meaning, words });
@@ -140,9 +142,18 @@ impl JobArguments {
         self.0.iter().any(JobArgument::is_parallelism)
     }
 
-    /// Removes the options with which a job may lose something: they count for one change only.
+    /// True if the user accepts that sinks meet output which the job's state does not know.
+    #[must_use]
+    pub fn writes_again(&self) -> bool {
+        let consents = [ArgumentKind::WriteAgain, ArgumentKind::FallBack];
+        self.0.iter().any(|it| consents.contains(&it.meaning))
+    }
+
+    /// Removes the options with which a job may lose or repeat something: they count for one change
+    /// only.
     pub(crate) fn without_consents(mut self) -> Self {
-        self.0.retain(|it| !matches!(it.meaning, ArgumentKind::DropState | ArgumentKind::FallBack));
+        let consents = [ArgumentKind::DropState, ArgumentKind::FallBack, ArgumentKind::WriteAgain];
+        self.0.retain(|it| !consents.contains(&it.meaning));
         self
     }
 

@@ -82,7 +82,7 @@ pub(crate) struct VersionInfo {
     pub app: u64,
     /// SHA-256 of its binary, in hexadecimal digits.
     pub binary: String,
-    /// Its arguments, without `--drop-state` and `--fall-back`: they counted for this version only.
+    /// Its arguments, without consents such as `--drop-state`: they counted for this version only.
     pub arguments: Vec<String>,
     /// Executors that it wants.
     pub executors: u32,
