@@ -73,10 +73,10 @@ pub(super) fn read_mark(
     Ok(Reply::Mark(Some(Mark::read(offset, &metadata.unwrap_or_default()))))
 }
 
-/// True if a group is known to have an offset of a topic. It blocks.
-pub(crate) fn has_offset(settings: &Values, id: &str, topic: &str) -> bool {
-    let found = group(settings, id).and_then(|group| read_mark(&group, settings, id, topic));
-    matches!(found, Ok(Reply::Mark(Some(_))))
+/// True if a group has an offset of a topic. It blocks.
+pub(crate) fn has_offset(settings: &Values, id: &str, topic: &str) -> Result<bool, IoError> {
+    let found = read_mark(&group(settings, id)?, settings, id, topic)?;
+    Ok(matches!(found, Reply::Mark(Some(_))))
 }
 
 fn error_of_group(error: &Client, settings: &Values, id: &str) -> IoError {
@@ -91,14 +91,15 @@ fn error_of_group(error: &Client, settings: &Values, id: &str) -> IoError {
     error_for(address(settings), code, &reason)
 }
 
-/// Commits an offset that only says that it is there.
+/// Commits the number of an epoch as an offset.
 pub(super) fn commit_note(
     group: &BaseConsumer<ClientEvents>,
     settings: &Values,
     id: &str,
     topic: &str,
+    epoch: u64,
 ) -> Result<Reply, IoError> {
-    let offset = offset_of(Mark::read(0, ""), topic);
+    let offset = offset_of(Mark::of_note(epoch), topic);
     let committed = offset.and_then(|it| group.commit(&it, CommitMode::Sync));
     committed.map(|()| Reply::Done).map_err(|error| error_of_group(&error, settings, id))
 }

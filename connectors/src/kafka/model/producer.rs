@@ -313,8 +313,8 @@ impl ModelProducers {
             Command::Peek { id, topic, .. } => {
                 state.coordinator.read_mark(id, topic).map(Reply::Mark)
             }
-            Command::Note { group, topic, .. } => {
-                state.coordinator.marks.insert((group, topic), Mark::read(0, ""));
+            Command::Note { group, topic, epoch, .. } => {
+                state.coordinator.marks.insert((group, topic), Mark::of_note(epoch));
                 Ok(Reply::Done)
             }
             Command::Open { session, id, .. } => {

@@ -76,6 +76,8 @@ pub enum Command {
         group: String,
         /// The topic under which the offset is stored.
         topic: String,
+        /// The offset: an epoch whose output is in the topic.
+        epoch: u64,
     },
     /// Sends the records of the body, in a transaction if there is an id. The reply comes when all
     /// records are in the producer's queue.

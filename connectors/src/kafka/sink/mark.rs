@@ -67,6 +67,11 @@ impl SinkProgress {
 }
 
 impl Mark {
+    /// The offset that only says that a topic has output of this epoch.
+    pub(crate) fn of_note(epoch: u64) -> Self {
+        Self { own: SinkProgress { epoch, ..SinkProgress::default() }, before: None }
+    }
+
     /// The metadata of the offset.
     #[must_use]
     pub fn metadata(&self) -> String {

@@ -22,7 +22,9 @@ use std::sync::Arc;
 
 use gear_core::api::Record;
 use gear_core::api::driver::Driver;
-use gear_core::api::sink::{Answered, Sink, SinkConnector, SinkContext, SinkTask, Waiting};
+use gear_core::api::sink::{
+    Answered, Sink, SinkConnector, SinkContext, SinkTarget, SinkTask, Waiting,
+};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
@@ -216,7 +218,8 @@ struct Choices {
 ///   `--write-again`. Brokers delete it with the topic, and by default after 7 idle days.
 /// - **Savepoints.** An app that starts from a savepoint gets ids of its own. If the app that made
 ///   the savepoint has not written the savepoint's last output yet, the new app waits for it for 10
-///   s and then writes that output itself.
+///   s and then writes that output itself. If the topic has later output of the job, the app stops,
+///   unless it has `--write-again`.
 /// - **Switching to at-least-once.** A sink that gets `.at_least_once()` in a new version of the
 ///   job first writes, in transactions, the output that the previous version left pending. For that
 ///   it still needs the permissions for transactions.
@@ -444,15 +447,23 @@ impl<T: Record, F: Faults> SinkConnector for KafkaSink<T, F> {
     #[cfg(feature = "kafka")]
     fn check_start_over(&self, task: &SinkTask) -> Result<(), String> {
         let (note, settings) = (transactional::OutputNote::of(task), self.client(true).values());
-        match self.transactional && super::driver::has_offset(&settings, &note.group, &self.topic) {
+        let has_note = || super::driver::has_offset(&settings, &note.group, &self.topic);
+        match self.transactional && has_note().map_err(|error| error.to_string())? {
             true => Err(note.refusal(&self.topic)),
             false => Ok(()),
         }
     }
 
-    /// The new app writes output that the other one has left, but never takes over its ids.
+    fn target(&self) -> Option<SinkTarget> {
+        let address = || format!("the topic `{}` on {}", self.topic, self.settings.brokers());
+        self.transactional.then(|| SinkTarget::Server(address()))
+    }
+
+    /// The new app writes output that the other one has left, but never takes over its ids. Their
+    /// marks tell it whether the topic has later output.
     fn inherit(&self, state: &[u8], visible: bool) -> Result<Option<Vec<u8>>, String> {
-        if visible { Ok(None) } else { SinkState::for_another_app(state).map(Some) }
+        let state = SinkState::for_another_app(state)?;
+        if visible { SinkState::without_output(&state).map(Some) } else { Ok(Some(state)) }
     }
 
     /// Brokers forget the marks of idle groups. So the sink must not need the mark to know that the

@@ -120,9 +120,8 @@ impl Id {
     /// Looks at the mark of another app, which may still be running. Returns true if all output is
     /// in Kafka, so nothing is left to do for this id.
     pub(super) fn is_written_by(&mut self, mark: Option<Mark>) -> bool {
-        let last = self.outputs.back().map_or(0, |output| output.epoch);
-        let written = mark.and_then(|mark| mark.of(self.lineage));
-        if written.is_none_or(|mark| mark.epoch < last) {
+        let written = mark.and_then(|mark| mark.of(self.lineage)).map(|mark| mark.epoch);
+        if written < self.outputs.back().map(|output| output.epoch) {
             return false;
         }
         self.outputs.clear();

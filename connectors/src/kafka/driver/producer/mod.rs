@@ -142,7 +142,9 @@ impl Worker {
                 handle.read_mark(&topic)
             }
             Command::Peek { settings, id, topic } => self.peek(&settings, &id, &topic),
-            Command::Note { settings, group, topic } => self.note(&settings, &group, &topic),
+            Command::Note { settings, group, topic, epoch } => {
+                self.note(&settings, &group, &topic, epoch)
+            }
             Command::Send { session, id, topic, number } => {
                 let transactional = id.is_some();
                 let Some(handle) = self.of(id, session) else { return Ok(unknown()) };

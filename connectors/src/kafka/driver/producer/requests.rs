@@ -70,11 +70,12 @@ impl Worker {
         settings: &Values,
         id: &str,
         topic: &str,
+        epoch: u64,
     ) -> Result<Reply, IoError> {
         // A commit has no time limit of its own, so the coordinator has to be known before it.
         self.peek(settings, id, topic)?;
         let client = self.peeks.take().expect("it has just answered");
-        let noted = commit_note(&client.group, settings, id, topic);
+        let noted = commit_note(&client.group, settings, id, topic, epoch);
         end(client);
         noted
     }

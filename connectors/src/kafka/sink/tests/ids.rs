@@ -174,11 +174,36 @@ fn attempts_of_an_app_are_not_compared_with_those_of_its_savepoint() {
         bench.restart(&sink(), 9, &pending);
         let id = bench.task.id();
         let mut savepoint = bench.epoch(2, &["b"]);
-        assert_eq!(sink().inherit(&savepoint[0].bytes, true), Ok(None));
         savepoint[0].bytes = sink().inherit(&savepoint[0].bytes, false).unwrap().unwrap();
         bench.restart(&sink(), attempt, &savepoint);
         assert_eq!((bench.failed(), bench.values()), ("", vec!["a".to_owned(), "b".into()]));
         assert_ne!(bench.task.id(), id, "attempt {attempt}");
+    }
+}
+
+#[test]
+fn an_app_from_a_savepoint_stops_if_any_app_has_written_to_the_topic_since() {
+    for is_next_app in [false, true] {
+        let mut bench = Bench::ready();
+        let mut savepoint = bench.epoch(1, &["a"]);
+        bench.commit(1);
+        savepoint[0].bytes = sink().inherit(&savepoint[0].bytes, true).unwrap().unwrap();
+        if is_next_app {
+            bench.restart(&sink(), 5, &savepoint);
+            assert!(bench.task.takes(), "{}", bench.failed());
+        }
+        bench.epoch(2, &["b"]);
+        bench.commit(2);
+        bench.restart(&sink(), 9, &savepoint);
+        assert!(bench.failed().contains("has later output of the job"), "{}", bench.failed());
+        bench.cluster.create("new", 1);
+        bench.restart(&crate::kafka::sink("model", "new"), 9, &savepoint);
+        assert!(bench.task.takes(), "{}", bench.failed());
+        WRITES_AGAIN.set(true);
+        bench.restart(&sink(), 9, &savepoint);
+        WRITES_AGAIN.set(false);
+        assert!(bench.task.takes(), "{}", bench.failed());
+        assert_eq!(bench.values(), ["a", "b"]);
     }
 }
 

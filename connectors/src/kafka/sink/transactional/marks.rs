@@ -1,13 +1,44 @@
 //! What the mark of a transactional id says about its output.
 
 use gear_core::api::Record;
+use gear_core::time::Time;
 
 use super::Transactional;
+use super::earlier::later_output;
 use crate::faults::{Fault, Faults};
+use crate::kafka::sink::client::BACKOFF_MAX;
 use crate::kafka::sink::output::Id;
 use crate::kafka::sink::{Mark, SinkProgress, Unsure};
 
 impl<T: Record, F: Faults> Transactional<T, F> {
+    /// True if the task must not write what an id of another app has written since the savepoint.
+    pub(super) fn minds_output_of(&self, id: &Id) -> bool {
+        id.topic == self.client.topic && !self.may_write_again
+    }
+
+    /// Takes the mark of another app. Returns when to look again, if that app may still write the
+    /// output of its savepoint.
+    pub(super) fn on_peek(
+        &mut self,
+        number: usize,
+        mark: Option<Mark>,
+        now: Time,
+    ) -> Result<Option<Time>, String> {
+        let id = &self.ids[number];
+        let written = mark.and_then(|mark| mark.of(id.lineage)).map_or(0, |mark| mark.last());
+        if self.minds_output_of(id) && written > id.highest() {
+            return Err(later_output(&id.topic, id.highest()));
+        }
+        let id = &mut self.ids[number];
+        if !id.is_written_by(mark) {
+            if id.spared_until.is_some_and(|until| now < until) {
+                return Ok(Some(now + BACKOFF_MAX));
+            }
+            id.spared_until = None;
+        }
+        Ok(None)
+    }
+
     /// Compares the mark with the waiting output. Only this writer can change the mark from now on,
     /// because all earlier producers are fenced.
     pub(super) fn compare_mark(&mut self, number: usize, mark: Option<Mark>) -> Result<(), String> {

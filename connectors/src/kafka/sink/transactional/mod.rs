@@ -39,7 +39,7 @@ use gear_core::message::{ObjectRef, Pending};
 use gear_core::time::Time;
 
 use super::Choices;
-use super::client::{BACKOFF_MAX, Client, call, unexpected_reply};
+use super::client::{Client, call, unexpected_reply};
 use super::command::{Command, Reply, Session, decode};
 use super::output::{Id, Output, spill};
 use super::state::{SinkState, StateWriter};
@@ -149,7 +149,7 @@ impl<T: Record, F: Faults> Transactional<T, F> {
     ) -> Result<(), String> {
         self.may_write_again = cx.io.may_write_again();
         let is_new_job = pending.is_empty() && cx.io.passed() == Epoch(0);
-        self.note.is_unchecked = is_new_job && self.index == 0 && !self.may_write_again;
+        let mut started_from = is_new_job.then_some(Epoch(0));
         let mut others = Vec::new();
         let mut own = None;
         for state in pending {
@@ -160,9 +160,13 @@ impl<T: Record, F: Faults> Transactional<T, F> {
             let is_own = state.index == self.index && is_ours == Some(true);
             let spared_until = (is_ours == Some(false)).then_some(cx.now + SPARED);
             for (index, mut id) in ids.into_iter().enumerate() {
+                let may_be_ahead = spared_until.is_some() && self.minds_output_of(&id);
+                if may_be_ahead {
+                    started_from = Some(Epoch(id.known).max(cx.io.passed()));
+                }
                 if is_own && index == 0 {
                     own = Some(id);
-                } else if !id.outputs.is_empty() {
+                } else if !id.outputs.is_empty() || may_be_ahead {
                     (id.spared_until, id.is_foreign) = (spared_until, spared_until.is_some());
                     others.push(id);
                 }
@@ -171,6 +175,8 @@ impl<T: Record, F: Faults> Transactional<T, F> {
                 self.cluster = writer.and_then(|writer| writer.cluster).or(self.cluster.take());
             }
         }
+        self.note.unchecked_after =
+            started_from.filter(|_| self.index == 0 && !self.may_write_again);
         // A new lineage is larger than all earlier ones, because it is the current time.
         let lineage = u64::try_from(cx.wall.0).unwrap_or(0).max(1);
         let Id { name, topic, .. } = self.ids.remove(0);
@@ -372,10 +378,10 @@ impl<T: Record, F: Faults> Transactional<T, F> {
         if let Some(id) = first(|id| id.mark_read) {
             return Some(RequestKind::ReadMark(id));
         }
-        if self.note.is_unchecked {
+        if self.note.unchecked_after.is_some() {
             return Some(RequestKind::ReadNote);
         }
-        if self.note.is_due && self.ids.iter().all(|id| id.done == 0) {
+        if self.note.due.is_some() && self.ids.iter().all(|id| id.done == 0) {
             return Some(RequestKind::WriteNote);
         }
         let next = |(number, id): (usize, &Id)| match id.due() {
@@ -427,7 +433,12 @@ impl<T: Record, F: Faults> Transactional<T, F> {
                     (self.client.values(), self.note.group.clone(), self.client.topic.clone());
                 match kind {
                     RequestKind::ReadNote => Command::Peek { settings, id: group, topic },
-                    _ => Command::Note { settings, group, topic },
+                    _ => Command::Note {
+                        settings,
+                        group,
+                        topic,
+                        epoch: self.note.due.unwrap_or_default().0,
+                    },
                 }
             }
             RequestKind::Peek(id) => {
@@ -495,20 +506,11 @@ impl<T: Record, F: Faults> Transactional<T, F> {
                 }
                 self.check_cluster()?;
             }
-            (RequestKind::ReadNote, Reply::Mark(None)) => self.note.is_unchecked = false,
-            (RequestKind::ReadNote, Reply::Mark(Some(_))) => {
-                return Err(self.note.refusal(&self.client.topic));
+            (RequestKind::ReadNote, Reply::Mark(note)) => {
+                self.note.check(note, &self.client.topic)?
             }
             (RequestKind::WriteNote, Reply::Done) => self.note.on_noted(cx.now),
-            (RequestKind::Peek(id), Reply::Mark(mark)) => {
-                let id = &mut self.ids[id];
-                if !id.is_written_by(mark) {
-                    if id.spared_until.is_some_and(|until| cx.now < until) {
-                        return Ok(Some(cx.now + BACKOFF_MAX));
-                    }
-                    id.spared_until = None;
-                }
-            }
+            (RequestKind::Peek(id), Reply::Mark(mark)) => return self.on_peek(id, mark, cx.now),
             (RequestKind::Send(id) | RequestKind::Commit(id), Reply::Refused(reason)) => {
                 return self.on_refused(id, &reason, cx).map(Some);
             }
@@ -641,7 +643,7 @@ impl<T: Record, F: Faults> Transactional<T, F> {
         let has_records = self.ids[id].sent > self.ids[id].done;
         self.client.written(has_records);
         if has_records {
-            self.note.on_output(now);
+            self.note.on_output(Epoch(self.ids[id].due().map_or(0, |it| it.epoch)), now);
         }
         let own = self.client.topic.clone();
         let is_short = self.age(id, now) < self.timeout() / SHORT_PART;
