@@ -55,6 +55,7 @@ pub(crate) struct Following<'a, F> {
     pub(crate) pending: &'a mut VecDeque<(Advance, Option<u32>)>,
     pub(crate) warnings: &'a mut Warnings,
     pub(crate) encoding: Encoding,
+    pub(crate) rereads_replaced: bool,
     pub(crate) faults: PhantomData<F>,
 }
 
@@ -71,7 +72,7 @@ impl<F: Faults> Following<'_, F> {
         if capabilities(&tail.cursor.path).keeps_identity {
             let had_file = tail.cursor.identity.is_some();
             let request = if had_file { Request::Find } else { Request::Begin };
-            self.decide(request, here.as_ref(), cx).map_err(failed)?;
+            self.decide(request, here.as_ref(), cx)?;
             if self.tail.read.is_restored && self.tail.state.is_found() {
                 // If the check fails, the search is repeated before anything is read.
                 self.check_end(cx).inspect_err(|_| self.tail.state.lose())?;
@@ -130,7 +131,7 @@ impl<F: Faults> Following<'_, F> {
         let (offset, known) = (tail.cursor.offset, tail.cursor.identity);
         let failed = |error| read_error(error, offset);
         if let Some(next) = tail.state.take_next() {
-            return self.begin_next(next, buffer, cx).map_err(failed);
+            return self.begin_next(next, buffer, cx);
         }
         let here = look(&tail.cursor.path, cx.files).map_err(failed)?;
         let has_name =
@@ -144,7 +145,7 @@ impl<F: Faults> Following<'_, F> {
             return Ok(Fill::Nothing);
         }
         let request = Request::Leave { known, unfinished: buffer.len() };
-        if self.decide(request, here.as_ref(), cx).map_err(failed)? {
+        if self.decide(request, here.as_ref(), cx)? {
             return Ok(Fill::Again);
         }
         // The unfinished last line of a partition that ends is a line, and the end comes after it.
@@ -153,14 +154,55 @@ impl<F: Faults> Following<'_, F> {
         Ok(if has_last_line { Fill::Lines } else { Fill::Nothing })
     }
 
-    /// Lists the files of the log, plans until no probe is missing, and carries out the steps. True
-    /// if there is a file to read on in.
+    /// Plans, and carries out the steps. True if there is a file to read on in.
     fn decide(
         &mut self,
         request: Request,
         here: Option<&FileInfo>,
         cx: &mut SourceContext<'_>,
-    ) -> Result<bool, IoError> {
+    ) -> Result<bool, ReadError> {
+        let offset = self.tail.cursor.offset;
+        let failed = |error| read_error(error, offset);
+        let steps = self.plan_steps(request, here, cx).map_err(failed)?;
+        let is_lost = |it: &Step| matches!(it, Step::Warn(Warning::Truncated | Warning::Removed));
+        if let Some(here) = here.filter(|_| steps.iter().any(is_lost)) {
+            self.check_replacement(here, cx.files)?;
+        }
+        self.tail.missed = None;
+        let mut reads_on = false;
+        for step in steps {
+            reads_on |=
+                matches!(step, Step::Stay | Step::ContinueIn(_) | Step::Drain(_) | Step::Begin(..));
+            self.carry_out(step, cx).map_err(failed)?;
+        }
+        Ok(reads_on)
+    }
+
+    /// Stops if this file has taken the name of the current one, and has lines that were read.
+    fn check_replacement(&self, new: &FileInfo, files: &mut dyn Files) -> Result<(), ReadError> {
+        let Tail { cursor: Cursor { at, path, offset, .. }, read, .. } = &*self.tail;
+        if self.rereads_replaced || new.path != *at || at != path || self.tail.is_alone() {
+            return Ok(());
+        }
+        match read.trail.is_edited_in(at, files) {
+            Err(error) if error.kind != IoErrorKind::NotFound => Err(read_error(error, *offset)),
+            Err(_) | Ok(false) => Ok(()),
+            Ok(true) => Err(ReadError::Final(format!(
+                "{at} was edited or written again, and has lines that the source has read, which \
+                 would count twice. Restore the file, or move it out of the source's pattern and \
+                 let its program begin a new one. To read it from its beginning, give the source \
+                 `.reread_replaced()`"
+            ))),
+        }
+    }
+
+    /// Lists the files of the log, and plans until no probe is missing.
+    fn plan_steps(
+        &mut self,
+        request: Request,
+        here: Option<&FileInfo>,
+        cx: &mut SourceContext<'_>,
+    ) -> Result<Vec<Step>, IoError> {
         let Self { tail, patterns, folders, .. } = self;
         // The request stays the same as long as the log's present file does, so that one new list
         // of a folder answers the requests about all logs in it.
@@ -171,7 +213,7 @@ impl<F: Faults> Following<'_, F> {
         let log =
             tail.history.select::<F>(log, &mut tail.cursor, here, folders, patterns, cx.files);
         let mut probes = Vec::new();
-        let steps = loop {
+        loop {
             let Self { tail, patterns, folders, earlier, .. } = self;
             let (log, now) = (&log, cx.now);
             let situation = Situation {
@@ -186,17 +228,9 @@ impl<F: Faults> Following<'_, F> {
                 probes: &probes,
             };
             let steps = plan::<F>(request, &situation);
-            let [Step::Probe(probe)] = &steps[..] else { break steps };
+            let [Step::Probe(probe)] = &steps[..] else { return Ok(steps) };
             probes.push((probe.clone(), self.probe(probe, cx.files)?));
-        };
-        self.tail.missed = None;
-        let mut reads_on = false;
-        for step in steps {
-            reads_on |=
-                matches!(step, Step::Stay | Step::ContinueIn(_) | Step::Drain(_) | Step::Begin(..));
-            self.carry_out(step, cx)?;
         }
-        Ok(reads_on)
     }
 
     fn probe(&mut self, probe: &Probe, files: &mut dyn Files) -> Result<bool, IoError> {
@@ -283,10 +317,12 @@ impl<F: Faults> Following<'_, F> {
         mut next: Next,
         buffer: &[u8],
         cx: &mut SourceContext<'_>,
-    ) -> Result<Fill, IoError> {
+    ) -> Result<Fill, ReadError> {
         let tail = &mut *self.tail;
+        let offset = tail.cursor.offset;
+        let failed = |error| read_error(error, offset);
         if std::mem::take(&mut next.may_be_copy) {
-            if tail.read.is_copied_to(&tail.cursor, &next.file, cx.files)? {
+            if tail.read.is_copied_to(&tail.cursor, &next.file, cx.files).map_err(failed)? {
                 tail.continue_in(next.file);
                 return Ok(Fill::Again);
             }
@@ -298,8 +334,9 @@ impl<F: Faults> Following<'_, F> {
             tail.state.drain(next);
             return Ok(Fill::Lines);
         }
-        if !tail.is_alone() && is_at(&next.file.file, cx.files)? {
-            tail.restart(next.file, next.before);
+        if !tail.is_alone() && is_at(&next.file.file, cx.files).map_err(failed)? {
+            self.check_replacement(&next.file.file, cx.files)?;
+            self.tail.restart(next.file, next.before);
             return Ok(Fill::Again);
         }
         if let Some(coded) = &mut tail.cursor.coded {
@@ -409,7 +446,7 @@ impl<F: Faults> Following<'_, F> {
                 // Each answer needs a new list of the folder. If each read of a time slice asked, a
                 // line that takes two reads would never be complete.
                 Some(_) if tail.is_compared => true,
-                Some(here) => self.decide(Request::IsCopied, Some(&here), cx).map_err(failed)?,
+                Some(here) => self.decide(Request::IsCopied, Some(&here), cx)?,
                 None => !is_shared,
             }
         };

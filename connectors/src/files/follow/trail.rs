@@ -4,7 +4,7 @@
 //! the program then writes other lines in their place. The length of the file does not show where
 //! these begin. A checksum of each of the last lines does.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use gear_core::api::Files;
 use gear_core::effect::IoError;
@@ -30,6 +30,13 @@ const WITNESS_FROM: u64 = 8 * 1_024;
 const COMMON_BYTES_MIN: u64 = 64;
 /// Up to this many bytes, the same holds unless they are most of what was read.
 const BANNER_BYTES_MAX: u64 = 1_024;
+
+/// How many of its last lines the trail of a quiet log keeps. They tell an edited copy of it.
+const SETTLED_LINES: usize = 8;
+/// An edited copy has this many of the seven pairs of those lines: an edit of one line breaks two.
+const EDITED_PAIRS_MIN: usize = 5;
+/// They are looked for up to this many bytes before and behind their old place.
+const EDITED_SHIFT_MAX: u64 = 1_024 * 1_024;
 
 /// What a position has in the place of a missing shift.
 const NO_SHIFT: u8 = u8::MAX;
@@ -147,12 +154,31 @@ impl Trail {
         is_due
     }
 
-    /// Keeps only the last line, because all are on the disk.
+    /// Keeps only the last lines, because all are on the disk.
     pub(crate) fn settle(&mut self) {
-        if self.marks.len() > 1 {
-            self.marks = self.marks.back().copied().into_iter().collect();
+        if self.marks.len() > SETTLED_LINES {
+            self.marks = self.marks.split_off(self.marks.len() - SETTLED_LINES);
             self.unsynced = Some(0);
         }
+    }
+
+    /// True if another file has most of the last lines, at about the same place. Lines that repeat
+    /// count once, because each file of such a log has them.
+    pub(crate) fn is_edited_in(&self, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
+        fn pairs(marks: impl Iterator<Item = Mark>) -> BTreeSet<[(u16, u16); 2]> {
+            let lines: Vec<_> = marks.map(|mark| (mark.len, mark.checksum)).collect();
+            lines.array_windows().copied().collect()
+        }
+        let skipped = self.marks.len().saturating_sub(SETTLED_LINES);
+        let read = pairs(self.marks.iter().skip(skipped).copied());
+        let Some(last) = self.marks.back().filter(|_| read.len() >= EDITED_PAIRS_MIN) else {
+            return Ok(false);
+        };
+        let from = last.end.saturating_sub(EDITED_SHIFT_MAX);
+        let len = files.stat(path)?.len.min(last.end + EDITED_SHIFT_MAX).saturating_sub(from);
+        let text = bytes_at(path, from, len as usize, files)?;
+        let lines = text.split_inclusive(|byte| *byte == b'\n').map(|line| Mark::of(line, 0));
+        Ok(read.intersection(&pairs(lines)).count() >= EDITED_PAIRS_MIN)
     }
 
     /// Forgets the lines behind an offset.

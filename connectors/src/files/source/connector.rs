@@ -101,9 +101,11 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     /// before the job has read anything.
     ///
     /// - If a longer copy replaces the log, as with `rsync`, the source resumes after the last line
-    ///   that it has read. If the beginning or the last megabyte before that differs, it reads the
-    ///   new file from its beginning. It does the same if the log gets another inode, as on some
-    ///   file systems, and has the same length and time as before.
+    ///   that it has read. It does the same if the log gets another inode, as on some file systems,
+    ///   and has the same length and time as before.
+    /// - Any other file that replaces the log is read from its beginning. But if it has most of the
+    ///   last eight lines that were read, within a megabyte of their place, as after `sed -i`, the
+    ///   job stops: see [`Self::reread_replaced`].
     /// - A copy is recognised by its first 1,024 bytes and the 64 that were read last, which fails
     ///   if all lines look alike and have no timestamp, or if a header has just changed.
     /// - If a log begins with all lines of the file before it, the source waits 5 s to see whether
@@ -112,7 +114,7 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     ///   of the name, so the last lines before a rotation can be missing if a task follows more
     ///   than 64 files, or a process more than 512.
     /// - If the source has `.json()`, `.csv(..)` or an encoding other than UTF-8, rotate by
-    ///   renaming. It reads a longer copy that replaces such a log from its beginning. With another
+    ///   renaming. It cannot resume in a longer copy that replaces such a log. With another
     ///   encoding, it notices a truncation only if the log is shorter than what was read.
     /// - If old files have their numbers before the extension, as in `app.1.log` or `app-1.log`
     ///   (Logback, Log4j 2, log4net, spdlog), rotate by renaming. A copy with such a name is read
@@ -216,6 +218,15 @@ impl<L: Line + ?Sized, F: Faults> FilesSource<L, F> {
     #[must_use]
     pub const fn ignore_replaced(mut self) -> Self {
         self.ignores_replaced = true;
+        self
+    }
+
+    /// Reads a followed file from its beginning if it replaces one that had the same lines, as a
+    /// report does that is written again and again. By default the job stops, because an edited
+    /// log looks the same, and its lines would count twice.
+    #[must_use]
+    pub const fn reread_replaced(mut self) -> Self {
+        self.text.rereads_replaced = true;
         self
     }
 
@@ -588,6 +599,15 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
 
     fn reconcile(&self, partitions: &mut [Partition]) {
         reconcile(partitions);
+    }
+
+    fn earlier_place(&self, saved: &[&str]) -> Option<String> {
+        let paths = saved.iter().filter_map(|name| Some(partition::parse(name)?.0));
+        // Objects are forgotten when they are read, and HDFS has patterns of its own.
+        let logs: Vec<&str> = paths.filter(|path| capabilities(path).keeps_identity).collect();
+        let patterns = Patterns::new(&self.patterns);
+        let is_named = logs.iter().any(|path| patterns.stand_for(path));
+        logs.first().filter(|_| !is_named).map(|path| (*path).to_owned())
     }
 
     fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo> {

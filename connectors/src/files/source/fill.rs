@@ -222,14 +222,14 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
     /// Looks for the file of a tail, because it was missing or has changed.
     fn find_again(&mut self, cx: &mut SourceContext<'_>) -> Result<Fill, ReadError> {
         self.parts
-            .following::<F>(self.warnings, self.options.encoding)
+            .following::<F>(self.warnings, self.options)
             .map_or(Ok(Fill::Nothing), |mut log| log.find_again(cx))
     }
 
     /// False if the open file of a tail is not as it was read.
     fn is_as_before(&mut self, cx: &mut SourceContext<'_>) -> Result<bool, ReadError> {
         self.parts
-            .following::<F>(self.warnings, self.options.encoding)
+            .following::<F>(self.warnings, self.options)
             .map_or(Ok(true), |mut log| log.is_as_before(cx))
     }
 
@@ -238,7 +238,7 @@ impl<L: Line + ?Sized, F: Faults> Filler<'_, L, F> {
         let Part::Split(split) = self.parts.current_mut() else {
             return self
                 .parts
-                .following::<F>(self.warnings, self.options.encoding)
+                .following::<F>(self.warnings, self.options)
                 .map_or(Ok(Fill::Nothing), |mut log| log.at_end(buffer, cx));
         };
         split.check(split.cursor.offset, cx.files)?;

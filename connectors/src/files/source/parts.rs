@@ -20,7 +20,7 @@ use crate::files::follow::listing::ListingCache;
 use crate::files::follow::patterns::Patterns;
 use crate::files::follow::tail::{Scope, Tail};
 use crate::files::text::error::ReadError;
-use crate::files::text::kind::Encoding;
+use crate::files::text::options::TextOptions;
 use crate::files::text::warnings::Warnings;
 use crate::fs::ONCE;
 use crate::fs::capabilities;
@@ -223,10 +223,11 @@ impl Parts {
     pub(super) fn following<'a, F>(
         &'a mut self,
         warnings: &'a mut Warnings,
-        encoding: Encoding,
+        options: &TextOptions,
     ) -> Option<Following<'a, F>> {
         Some(Following {
-            encoding,
+            encoding: options.encoding,
+            rereads_replaced: options.rereads_replaced,
             number: self.current,
             tail: self.parts[self.current].tail_mut()?,
             patterns: &self.patterns,

@@ -107,6 +107,12 @@ impl<T, F> RecordsSource<T, F> {
         Self { files: self.files.ignore_replaced(), ..self }
     }
 
+    /// Reads a rewritten file again: see [`FilesSource::reread_replaced`].
+    #[must_use]
+    pub fn reread_replaced(self) -> Self {
+        Self { files: self.files.reread_replaced(), ..self }
+    }
+
     /// The files are not in the order of their time, but for example in that of their keys: see
     /// [`FilesSource::in_any_order`].
     #[must_use]
@@ -157,6 +163,7 @@ impl<T: Decodable, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
         fn added(&self, read: &[Partition], finished: WallTime, files: &mut dyn Files)
             -> Result<Vec<String>, IoError>;
         fn reconcile(&self, partitions: &mut [Partition]);
+        fn earlier_place(&self, saved: &[&str]) -> Option<String>;
         fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo>;
         fn total_bytes(&self, files: &mut dyn Files) -> Option<u64>;
     }

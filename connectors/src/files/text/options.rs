@@ -61,6 +61,8 @@ pub(crate) struct TextOptions {
     /// Finds out how each file is written, for a source of typed records. It then takes the place
     /// of `framing`, and rows are given without their header.
     pub(crate) detect: Option<Detect>,
+    /// True if a followed file is read again although it has lines of the one that it replaces.
+    pub(crate) rereads_replaced: bool,
     /// True for the reader of a prober: its messages are dropped, and it may miss records.
     pub(crate) takes_samples: bool,
     /// The path and the layout of the last split that was begun. The next is often of the same

@@ -467,12 +467,40 @@ fn a_longer_file_that_only_ends_like_the_old_one_is_read_from_its_beginning() {
     };
     let mut disk = ModelDisk::new(0);
     disk.put(LOG, rows(30, 99));
-    let connector = source([LOG]).follow();
+    let connector = source([LOG]).follow().reread_replaced();
     let mut reader = start(&connector, &[], &mut disk);
     assert_eq!(more(&mut reader, &mut disk), lines(&rows(30, 99)));
     // A program has written all rows again. One has another value, and some are new.
     disk.put(LOG, rows(40, 12));
     assert_eq!(more(&mut reader, &mut disk), lines(&rows(40, 12)));
+}
+
+#[test]
+fn an_edited_log_stops_the_job_whether_it_runs_or_not() {
+    let rows = |without| -> String {
+        (0..40).filter(|row| *row != without).map(|row| format!("line-{row}\n")).collect()
+    };
+    for (without, is_down) in [(3, false), (3, true), (36, false), (39, true)] {
+        let mut disk = ModelDisk::new(0);
+        disk.put(LOG, rows(99));
+        let connector = source([LOG]).follow();
+        let mut reader = start(&connector, &[], &mut disk);
+        assert_eq!(more(&mut reader, &mut disk), lines(&rows(99)));
+        disk.put(LOG, rows(without));
+        if is_down {
+            reader = start(&connector, &saved(&reader), &mut disk);
+        }
+        let mut reads = (0..15).map(|_| read(&mut reader, &mut disk, usize::MAX, text));
+        let first = reads.find(|lines| *lines != Ok(Vec::new())).expect("it notices the file");
+        assert!(first.is_err_and(|it| it.contains("was edited")), "without line {without}");
+    }
+}
+
+#[test]
+fn a_source_knows_whether_it_still_names_the_logs_that_it_has_read() {
+    let saved = ["logs/app.log#0-"];
+    assert_eq!(source(["logs"]).follow().earlier_place(&saved), None);
+    assert_eq!(source(["copy"]).follow().earlier_place(&saved), Some(LOG.to_owned()));
 }
 
 #[test]
