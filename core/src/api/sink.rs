@@ -11,6 +11,7 @@ use crate::api::driver::Driver;
 use crate::api::files::Files;
 use crate::api::record::{Meta, Record};
 use crate::id::{Attempt, Epoch, Token};
+use crate::message::FirstAnswer;
 use crate::request::{Blob, IoError, IoRequest, Question};
 use crate::time::{Time, WallTime};
 
@@ -83,6 +84,12 @@ pub trait SinkConnector: Send + Sync + 'static {
         Ok(())
     }
 
+    /// What it writes to, if others must not write there too.
+    #[doc(hidden)]
+    fn target(&self) -> Option<SinkTarget> {
+        None
+    }
+
     /// With how many lines each of its files begins that are not records.
     #[doc(hidden)]
     fn header_lines(&self) -> usize {
@@ -130,6 +137,16 @@ pub trait SinkConnector: Send + Sync + 'static {
     /// output is visible. No start repeats this output, so marks of its delivery can go. The call
     /// may block, and a crash can come in its place.
     fn clean_up(&self) {}
+}
+
+/// What a sink writes to.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SinkTarget {
+    /// The files whose paths begin like this. Two sinks would choose the same names.
+    Files(String),
+    /// The table or topic at this address. Two runs of a job would both write their output there.
+    Server(String),
 }
 
 /// An object of the checkpoint store, with the length and checksum that show whether it is intact.
@@ -402,6 +419,7 @@ pub struct IoQueue {
     is_backlog: bool,
     pub(crate) is_replaying: bool,
     may_write_again: bool,
+    pub(crate) first_answer: FirstAnswer,
     memory: Option<usize>,
 }
 

@@ -76,6 +76,9 @@ pub fn plan_job(
                 change_as_given(partitions, |given| connector.reconcile(given));
             };
             plan.heirs.set_reconcile(processor.uid.clone(), Arc::new(reconcile));
+            let connector = Arc::clone(&source.connector);
+            let earlier_place = move |saved: &[&str]| connector.earlier_place(saved);
+            plan.heirs.earlier_places.insert(processor.uid.clone(), Arc::new(earlier_place));
         }
     }
     for sink in &job.sinks {

@@ -37,6 +37,7 @@ use crate::checkpoint::history::History;
 use crate::checkpoint::log::{Log, LogError, LogEvent};
 use crate::checkpoint::record::{EpochRecord, Record, TaskKey, object_name};
 use crate::checkpoint::recovery::{self, RestoreChoice};
+use crate::checkpoint::repeated_input::check_input;
 use crate::checkpoint::retention::Retention;
 use crate::collect::CollectMap;
 use crate::control::FoundEpoch;
@@ -434,7 +435,8 @@ impl<F: Faults> AppMaster<F> {
         }
         // A record that does not fit the job is found now, and not only when the executors are
         // there.
-        match recovery::deploy(record, &self.plan) {
+        let input = record.map_or(Ok(()), |record| check_input(record, &self.plan));
+        match input.and_then(|()| recovery::deploy(record, &self.plan)) {
             Ok(_) => self.begin_run(now, choice, history, out),
             Err(error) => self.fail(error.into(), out),
         }

@@ -140,6 +140,18 @@ pub enum Failure {
         /// Why it has refused one of them.
         first: String,
     },
+    /// The service of a new version has answered none of its first requests.
+    #[error(
+        "the service of `{uid}` has answered none of the first requests of this version, the last \
+         time with: {reason}. Correct the job, or repeat the update when the service works. If the \
+         records are to blame, add `--on-bad-record keep`"
+    )]
+    UnansweredOnProbation {
+        /// The processor.
+        uid: String,
+        /// Why a request has failed.
+        reason: String,
+    },
     /// The input has ended, and the quarantine has records that the job has refused.
     #[error(
         "the job has written all its output, but its results lack records that it has refused, \

@@ -2,7 +2,7 @@
 //!
 //! Until then it is on *probation*: if it fails, the masters return to the version before. And it
 //! fails in place of the commit of an epoch in which it has refused most records, so the version
-//! before gets these records.
+//! before gets these records. It also fails if its service answers none of its first requests.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -11,8 +11,8 @@ use super::master::AppMaster;
 use super::outcome::Failure;
 use crate::checkpoint::coordinator::CollectedEpoch;
 use crate::fault::Faults;
-use crate::id::ProcessorId;
-use crate::message::RecentQuarantine;
+use crate::id::{ProcessorId, TaskId};
+use crate::message::{FirstAnswer, RecentQuarantine};
 
 /// Fewer refused records than this say nothing about a version: any version meets bad ones.
 const REFUSED_MIN: u64 = 5;
@@ -32,9 +32,24 @@ struct VersionCounts {
     refused: u64,
     /// Why the processor has refused one of them.
     first: Option<String>,
+    /// What each task has last said about the service that it asks.
+    services: BTreeMap<u32, FirstAnswer>,
 }
 
 impl VersionCounts {
+    /// True if a task holds records that say nothing about the version yet.
+    fn awaits_service(&self) -> bool {
+        self.services.values().any(|it| *it != FirstAnswer::NotAwaited)
+    }
+
+    /// Why the service seems to be down for a task.
+    fn missing_service(&self) -> Option<&String> {
+        self.services.values().find_map(|it| match it {
+            FirstAnswer::Missing(reason) => Some(reason),
+            FirstAnswer::Awaited | FirstAnswer::NotAwaited => None,
+        })
+    }
+
     const fn is_mostly_refused(&self) -> bool {
         2 * self.refused > self.input
     }
@@ -51,18 +66,24 @@ impl<F: Faults> AppMaster<F> {
         self.probation.counts.is_some()
     }
 
-    /// Takes the counts of a task's snapshot.
-    pub(super) fn count_for_probation(&mut self, processor: ProcessorId, new: &RecentQuarantine) {
+    /// True if the app is a new version, and has not committed an epoch.
+    pub(super) fn is_untried_version(&self) -> bool {
         let Probation { is_new_version, has_passed, .. } = self.probation;
-        if is_new_version && !has_passed && self.has_inherited_last_epoch() {
+        is_new_version && !has_passed && self.has_inherited_last_epoch()
+    }
+
+    /// Takes the counts of a task's snapshot.
+    pub(super) fn count_for_probation(&mut self, task: TaskId, new: &RecentQuarantine) {
+        if self.is_untried_version() {
             self.probation.counts.get_or_insert_default();
         }
         let Some(counts) = &mut self.probation.counts else { return };
-        let counts = counts.entry(processor).or_default();
+        let counts = counts.entry(task.processor).or_default();
         counts.input += new.input;
         if !self.plan.keep_refused {
             counts.refused += new.refused.count;
             counts.first = counts.first.take().or_else(|| new.refused.first.clone());
+            counts.services.insert(task.index, new.service.clone());
         }
     }
 
@@ -80,14 +101,20 @@ impl<F: Faults> AppMaster<F> {
             let read = now.saturating_sub(before.map(|(_, it)| it.records).sum());
             counts.entry(source.id).or_default().input += read;
         }
+        let uid = |id| self.plan.processor(id).map(|it| it.uid.clone()).unwrap_or_default();
+        let mut asking = counts.iter();
+        if let Some((id, reason)) = asking.find_map(|(id, it)| Some((*id, it.missing_service()?))) {
+            return Err(Failure::UnansweredOnProbation { uid: uid(id), reason: reason.clone() });
+        }
+        let is_open = counts.values().any(VersionCounts::awaits_service);
         let doubted = counts.iter().filter(|(_, it)| it.is_mostly_refused());
         match doubted.max_by_key(|(_, it)| it.refused) {
             Some((id, it)) if it.refused >= REFUSED_MIN => Err(Failure::RefusedOnProbation {
-                uid: self.plan.processor(*id).map(|it| it.uid.clone()).unwrap_or_default(),
+                uid: uid(*id),
                 refused: it.refused,
                 first: it.first.clone().unwrap_or_default(),
             }),
-            None if counts.values().any(|it| it.input > 0) => {
+            None if !is_open && counts.values().any(|it| it.input > 0) => {
                 (self.probation.counts, self.probation.has_passed) = (None, true);
                 Ok(())
             }

@@ -13,6 +13,7 @@ use crate::checkpoint::history::History;
 use crate::checkpoint::log::{Log, LogError};
 use crate::checkpoint::plan::AppPlan;
 use crate::checkpoint::record::{EpochRecord, Record};
+use crate::checkpoint::repeated_input::check_input;
 use crate::checkpoint::savepoint::{SavepointError, SavepointRestore, SavepointWriter, check_name};
 use crate::checkpoint::{LANES, Retention, recovery};
 use crate::effect::Effect;
@@ -185,6 +186,7 @@ impl AppSavepoints {
     ) -> Result<(), Failure> {
         inherit_sink_states(plan, &mut record).map_err(refusal)?;
         // An epoch that does not fit the job is found before anything is written.
+        check_input(&record, plan)?;
         recovery::deploy(Some(&record), plan)?;
         let text = format!("the app starts from a savepoint of {}", record.epoch);
         notice(Level::Info, text, out);

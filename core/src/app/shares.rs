@@ -63,8 +63,8 @@ impl<F: Faults> AppMaster<F> {
         snapshot: &mut TaskSnapshot,
         out: &mut Vec<Effect>,
     ) -> bool {
-        self.count_for_probation(task.processor, &snapshot.recent);
-        let RecentQuarantine { input, late, refused } = core::mem::take(&mut *snapshot.recent);
+        self.count_for_probation(task, &snapshot.recent);
+        let RecentQuarantine { input, late, refused, .. } = core::mem::take(&mut *snapshot.recent);
         // A user has asked for these records, and hears what has become of them.
         if self.replays.count_late(late.count) {
             return true;

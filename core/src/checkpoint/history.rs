@@ -33,6 +33,20 @@ pub struct History {
 }
 
 impl History {
+    /// True if a sink has saved something in the last epoch, and its output may not be visible.
+    #[must_use]
+    pub fn has_waiting_output(&self) -> bool {
+        let last = self.epochs.last().map(|(_, record)| record);
+        let open = last.filter(|it| self.closed < Some(it.epoch));
+        open.is_some_and(|it| it.tasks.values().any(|task| !task.pending.is_empty()))
+    }
+
+    /// True if the records of this object are in the quarantine as of the last epoch.
+    #[must_use]
+    pub fn is_quarantined(&self, object: &str) -> bool {
+        self.epochs.last().is_some_and(|(_, record)| record.aside.holds(object))
+    }
+
     /// The last committed epoch, for a reader that does not run the app.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ pub mod quarantine;
 pub(crate) mod read_out;
 pub mod record;
 pub mod recovery;
+pub(crate) mod repeated_input;
 pub(crate) mod requests;
 pub mod retention;
 pub mod savepoint;

@@ -83,6 +83,9 @@ type ForgetFn = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + Send + Sync;
 /// Changes the partitions of an epoch, as `SourceConnector::reconcile` does.
 type ReconcileFn = dyn Fn(Vec<&mut Partition>) + Send + Sync;
 
+/// Says where a source has read before, as `SourceConnector::earlier_place` does.
+type EarlierPlaceFn = dyn Fn(&[&str]) -> Option<String> + Send + Sync;
+
 /// Knows for each sink what it continues of the output of another app, and of its own. Lets the
 /// partitions of each source know what the others have seen.
 #[derive(Clone, Default)]
@@ -90,6 +93,7 @@ pub struct RestoreHooks {
     inherit: BTreeMap<String, Arc<InheritFn>>,
     forget: BTreeMap<String, Arc<ForgetFn>>,
     reconcile: BTreeMap<String, Arc<ReconcileFn>>,
+    pub(crate) earlier_places: BTreeMap<String, Arc<EarlierPlaceFn>>,
     /// For a second run of a finished job: the new partitions of each source.
     pub(crate) added: BTreeMap<String, Vec<String>>,
 }

@@ -136,6 +136,7 @@ mod tests {
             task,
             in_any_order: false,
             may_write_again: false,
+            is_on_probation: false,
             finished: false,
             partitions: vec![],
             restore: vec![vec![]],

@@ -51,7 +51,7 @@ pub enum RecoveryError {
     #[error(
         "the saved state holds the operator `{uid}`, which the job no longer has: give an operator \
          that name again, or continue without its state with `--drop-state`, or start over with \
-         `--fresh`. A source under a new name reads its input again"
+         `--fresh`"
     )]
     MissingProcessor {
         /// The operator's name.
@@ -67,6 +67,32 @@ pub enum RecoveryError {
     MissingSink {
         /// The sink's name.
         uid: String,
+    },
+    /// A source would read input for which the state has the position under another name.
+    #[error(
+        "the source `{uid}` would read `{partition}` again, which the job has read as `{earlier}`, \
+         so its records would count twice: give the source its earlier name. If that is meant, add \
+         `--write-again`"
+    )]
+    RenamedSource {
+        /// The source's name now.
+        uid: String,
+        /// Its name in the saved state.
+        earlier: String,
+        /// One of the partitions that both have.
+        partition: String,
+    },
+    /// A source names none of the input that it has read.
+    #[error(
+        "the source `{uid}` has read `{earlier}`, and now names other input. If that is a copy, its \
+         records would count twice: give it the earlier path. If the input is new, add \
+         `--write-again`"
+    )]
+    MovedInput {
+        /// The source's name.
+        uid: String,
+        /// Where it has read.
+        earlier: String,
     },
     /// The record contradicts itself.
     #[error(
@@ -220,6 +246,7 @@ fn own_part(
         task,
         in_any_order: false,
         may_write_again: false,
+        is_on_probation: false,
         finished: own.finished,
         partitions: own.partitions.clone(),
         restore: [own.chain.clone()].into_iter().filter(|chain| !chain.is_empty()).collect(),
@@ -300,6 +327,7 @@ fn deploy_processor(
         task: TaskId { processor: processor.id, index },
         in_any_order: false,
         may_write_again: false,
+        is_on_probation: false,
         // A partition that has appeared since then has to be read.
         finished: (had_finished || keeps && old[index as usize].finished) && !discovered,
         partitions,

@@ -13,7 +13,7 @@ use crate::api::driver::Driver;
 use crate::api::files::{FileInfo, Files};
 use crate::api::operator::StateScope;
 use crate::api::record::{Meta, Record};
-use crate::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTask};
+use crate::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTarget, SinkTask};
 use crate::api::source::{Advance, Partition, Source, SourceConnector, SourceContext};
 use crate::dag::{self, Graph, GraphError, GraphWarning, Kind};
 use crate::dsl::builder::{DraftProcessor, JobBuilder, JobError, SharedBuilder};
@@ -304,6 +304,11 @@ pub trait SinkAdmin: Send + Sync {
         0
     }
 
+    #[doc(hidden)]
+    fn target(&self) -> Option<SinkTarget> {
+        None
+    }
+
     /// See [`SinkConnector::writes_stdout`].
     fn writes_stdout(&self) -> bool;
 
@@ -377,6 +382,10 @@ impl<S: SinkConnector> SinkAdmin for S {
 
     fn header_lines(&self) -> usize {
         SinkConnector::header_lines(self)
+    }
+
+    fn target(&self) -> Option<SinkTarget> {
+        SinkConnector::target(self)
     }
 
     fn writes_stdout(&self) -> bool {
@@ -531,6 +540,10 @@ pub trait SourceAdmin: Send + Sync {
     }
     /// See [`SourceConnector::reconcile`].
     fn reconcile(&self, partitions: &mut [Partition]);
+    #[doc(hidden)]
+    fn earlier_place(&self, _saved: &[&str]) -> Option<String> {
+        None
+    }
     /// See [`SourceConnector::distributed_files`].
     fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo>;
     /// See [`SourceConnector::total_bytes`].
@@ -613,6 +626,10 @@ impl<S: SourceConnector> SourceAdmin for S {
 
     fn reconcile(&self, partitions: &mut [Partition]) {
         SourceConnector::reconcile(self, partitions);
+    }
+
+    fn earlier_place(&self, saved: &[&str]) -> Option<String> {
+        SourceConnector::earlier_place(self, saved)
     }
 
     fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo> {

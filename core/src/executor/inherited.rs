@@ -203,6 +203,7 @@ mod tests {
             task: TaskId { processor: ProcessorId(0), index },
             in_any_order: false,
             may_write_again: false,
+            is_on_probation: false,
             finished: false,
             partitions: Vec::new(),
             restore: Vec::new(),

@@ -321,6 +321,7 @@ fn an_app_ends_if_an_executor_has_more_files_than_its_orders_can_name() {
         task: TaskId { processor: id, index: 0 },
         in_any_order: false,
         may_write_again: false,
+        is_on_probation: false,
         finished: false,
         partitions: vec![Partition { name: "logs".into(), position, done: false }],
         restore: Vec::new(),

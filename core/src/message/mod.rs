@@ -543,6 +543,8 @@ pub struct TaskDeployment {
     pub in_any_order: bool,
     /// See [`IoQueue::may_write_again`](crate::api::sink::IoQueue::may_write_again).
     pub may_write_again: bool,
+    /// True for the first tasks of a new version. If they fail, the version before returns.
+    pub is_on_probation: bool,
 }
 
 /// The part of an epoch's record that belongs to one task.
@@ -586,6 +588,21 @@ pub struct RecentQuarantine {
     pub late: QuarantineCount,
     /// Those that it has refused.
     pub refused: QuarantineCount,
+    /// Whether it waits for the first answer of a service.
+    pub service: FirstAnswer,
+}
+
+/// Whether a task has yet to hear from the service that it asks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FirstAnswer {
+    /// It has had an answer, or has not asked.
+    #[default]
+    NotAwaited,
+    /// It has asked, and has had no answer since its start.
+    Awaited,
+    /// The same, and so many requests have failed that the service seems to be down. The last one
+    /// has failed with this reason.
+    Missing(String),
 }
 
 /// How many records a task has quarantined for one cause.

@@ -22,6 +22,34 @@ use crate::time::{Duration, Time};
 /// How often a task asks whether it may start, while a slow file system has not answered.
 const START_POLL: Duration = Duration::from_millis(20);
 
+/// The sink of a new version fails if its server is away for this long before its first epoch.
+/// Otherwise a wrong address would keep the version before from returning.
+const PROBATION_OUTAGE_MAX: Duration = Duration::from_secs(30);
+
+/// A sink of a new version that has not shown yet that it reaches its server.
+#[derive(Debug, Default)]
+pub(super) struct SinkProbation {
+    /// When the first of the requests failed that have failed in a row.
+    failing_since: Option<Time>,
+}
+
+impl SinkProbation {
+    /// Takes the result of a request. The error says why the version does not work.
+    fn judge(&mut self, error: Option<&IoError>, now: Time) -> Result<(), TaskError> {
+        self.failing_since = error.map(|_| self.failing_since.unwrap_or(now));
+        match error.zip(self.failing_since) {
+            Some((error, since)) if now.since(since) >= PROBATION_OUTAGE_MAX => {
+                Err(TaskError::lasting(format!(
+                    "this version has not reached its server for {} seconds: {error}. Correct the \
+                     job, or repeat the update when the server works",
+                    PROBATION_OUTAGE_MAX.as_secs()
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 impl<F: Faults> Task<F> {
     /// A request of the sink was performed, or has failed.
     pub fn io_done(
@@ -33,6 +61,12 @@ impl<F: Faults> Task<F> {
     ) {
         if self.phase == RunState::Failed || !self.io.is_outstanding(token) {
             return;
+        }
+        self.probation.take_if(|_| self.io.passed() > self.restored);
+        if let Some(probation) = &mut self.probation
+            && let Err(error) = probation.judge(result.as_ref().err(), world.now)
+        {
+            return self.fail(error, fx);
         }
         let kind = result.as_ref().err().map(kind_of).unwrap_or_default();
         let mut cx = world.cx(&mut self.io);
@@ -243,4 +277,22 @@ fn describe_damage(object: &ObjectRef, how: &str) -> String {
         "the checkpoint object {} {how}; restore it from a backup, or start over with --fresh",
         object.name
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::time::seconds;
+
+    #[test]
+    fn the_sink_of_a_new_version_fails_after_30_seconds_without_an_answer() {
+        let (path, reason) = ("the server".into(), "refused".into());
+        let error = IoError { path, reason, kind: IoErrorKind::Unavailable };
+        let mut probation = SinkProbation::default();
+        let mut goes_on = |second, has_failed: bool| {
+            probation.judge(has_failed.then_some(&error), Time::ZERO + seconds(second)).is_ok()
+        };
+        assert!(goes_on(0, true) && goes_on(29, true) && goes_on(30, false));
+        assert!(goes_on(40, true) && goes_on(69, true) && !goes_on(70, true));
+    }
 }

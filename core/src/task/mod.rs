@@ -118,6 +118,8 @@ pub struct Task<F: Faults = NoFaults> {
     replays: ReplayQueue,
     /// True while it takes the quarantined records of a capture, before any input.
     has_captured_records: bool,
+    /// Until its first barrier, if it is a sink of a new version.
+    probation: Option<completion::SinkProbation>,
     quarantine_warnings: quarantine::QuarantineWarnings,
     phase: RunState,
     assignment: Assignment,
@@ -198,6 +200,7 @@ impl<F: Faults> Task<F> {
             large: SpillingState::new::<F>(parts.logic.cache().is_some()),
             replays: ReplayQueue::default(),
             has_captured_records: false,
+            probation: (parts.is_sink && deployment.is_on_probation).then(Default::default),
             quarantine_warnings: quarantine::QuarantineWarnings::default(),
             info: parts.info,
             options: parts.options,

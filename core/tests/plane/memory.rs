@@ -272,6 +272,7 @@ fn new(task: TaskId) -> TaskDeployment {
         task,
         in_any_order: false,
         may_write_again: false,
+        is_on_probation: false,
         finished: false,
         partitions: Vec::new(),
         restore: Vec::new(),

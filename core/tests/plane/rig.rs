@@ -292,6 +292,7 @@ impl Plane {
             task: TaskId { processor, index },
             in_any_order: false,
             may_write_again: false,
+            is_on_probation: false,
             finished: false,
             partitions: restore.partitions,
             restore: restore.snapshots.into_iter().map(|snapshot| snapshot.chain).collect(),

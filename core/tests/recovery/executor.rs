@@ -117,6 +117,7 @@ impl Rig {
             task,
             in_any_order: false,
             may_write_again: false,
+            is_on_probation: false,
             finished: false,
             partitions: Vec::from_iter((task.processor.0 == 0).then(|| partition(task))),
             restore: Vec::new(),

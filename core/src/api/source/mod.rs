@@ -179,6 +179,13 @@ pub trait SourceConnector: Send + Sync + 'static {
         let _ = partitions;
     }
 
+    /// Where the input of these saved partitions is, if the source now names none of it. Its
+    /// present input may then be a copy, which it would read again.
+    #[doc(hidden)]
+    fn earlier_place(&self, _saved: &[&str]) -> Option<String> {
+        None
+    }
+
     /// The files that it reads from a distributed file system: a cluster can run the job on the
     /// machines that have them. Empty if it reads no such files, or if they cannot be listed.
     fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo> {

@@ -11,7 +11,7 @@ use crate::checkpoint::record::{EpochRecord, Record};
 use crate::control::{Address, FoundEpoch};
 use crate::id::{AppTerm, Epoch, ExecutorId, TaskId};
 use crate::master::duties::TERMS_PER_APP;
-use crate::message::{Input, QuarantineCount};
+use crate::message::{FirstAnswer, Input, QuarantineCount};
 use crate::time::{Duration, Time, millis, seconds};
 
 /// The plan of an app master of this term. Two executors run its tasks.
@@ -65,6 +65,23 @@ fn a_new_version_that_refuses_its_first_records_fails_and_leaves_them_to_the_one
         read(&mut led, 9, 5);
         assert_eq!(led.master.outcome().is_some(), is_new_version);
         assert_eq!(committed(&led), Some(Epoch(if is_new_version { 3 } else { 4 })));
+    }
+}
+
+#[test]
+fn a_new_version_has_worked_only_when_its_service_has_answered() {
+    for (last, has_worked) in
+        [(FirstAnswer::NotAwaited, true), (FirstAnswer::Missing("no".into()), false)]
+    {
+        let mut led = next_version(Some(seconds(1)));
+        led.master.set_new_version(true);
+        for (records, service) in [(5, FirstAnswer::Awaited), (9, last)] {
+            let part = led.parts.entry(TaskId { processor: ALONE, index: 0 }).or_default();
+            part.recent.service = service;
+            read(&mut led, records, 0);
+            assert_eq!(led.master.is_on_probation(), records == 5 || !has_worked);
+        }
+        assert_eq!(led.master.outcome().is_none(), has_worked);
     }
 }
 

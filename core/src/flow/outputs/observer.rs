@@ -48,6 +48,8 @@ pub enum Observation<'a> {
     Restored(Epoch),
     /// It has passed the barrier of this epoch.
     Barrier(Epoch),
+    /// It has quarantined a record that is late.
+    QuarantinedLate(&'a Quarantined),
     /// It has found records late, and begins a snapshot.
     HadLateRecords,
     /// Its operator with state, which has this name, has done something.

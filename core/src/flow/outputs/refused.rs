@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::Outputs;
 use super::dead_letters::DeadLetters;
+use super::observer::Observation;
 use crate::api::dead_letter::DeadLetter;
 use crate::api::operator::QuarantineOutput;
 use crate::api::record::{Meta, Record, Ref, encoded, type_name};
@@ -172,6 +173,7 @@ impl Outputs {
     #[cold]
     pub(crate) fn quarantine_late(&mut self, entry: Quarantined, fields: fn(&mut String)) {
         self.layouts.note(&entry.operator, &entry.record, fields);
+        self.observe(Observation::QuarantinedLate(&entry));
         self.begin_record();
         self.quarantined.push((self.record, entry));
     }

@@ -315,6 +315,7 @@ impl TaskSnapshots {
         self.last_epoch = self.last_epoch.max(epoch);
         cx.io.pass(epoch);
         let (records, _) = logic.read();
+        self.recent.service.clone_from(&cx.io.first_answer);
         let mut snapshot = TaskSnapshot {
             attempt: self.attempt,
             finished: last,

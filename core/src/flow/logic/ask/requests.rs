@@ -25,6 +25,7 @@ use crate::limits::{
     ASKED_BYTES_BEFORE_BARRIER_MAX, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN,
     SERVICE_SILENT_MAX_AT_END,
 };
+use crate::message::FirstAnswer;
 use crate::metrics::{REQUESTS_BUSY, RESPONSE_TIME, SERVICE_SILENCE};
 use crate::request::{Blob, IoError, IoRequest, Question};
 use crate::time::{Duration, EventTime, Time};
@@ -39,6 +40,9 @@ const WATERMARKS_MAX: usize = 64;
 const FAILED_IN_A_ROW: u32 = 20;
 /// If the input ends with this many records without an answer, the service is to blame.
 const UNANSWERED_MAX: usize = 20;
+/// The same for a service that has never answered. One or two records can be bad ones that happen
+/// to be all that a task gets.
+const UNANSWERED_MAX_AT_FIRST: usize = 3;
 /// The advice for a service whose errors are its answers.
 const NO_RESULT: &str = "If this error says that the service knows nothing of a record, let the \
                          function return `Ok(None)` instead";
@@ -311,6 +315,9 @@ impl<T: Record> AskRequests<T> {
             self.flow.on_first_request(now);
         }
         self.flow.on_request(now, self.asked.len());
+        if self.answers == 0 && self.is_patient && io.first_answer == FirstAnswer::NotAwaited {
+            io.first_answer = FirstAnswer::Awaited;
+        }
         let token = io.ask(request.clone());
         let open = OpenQuestion {
             number,
@@ -361,7 +368,7 @@ impl<T: Record> AskRequests<T> {
                     self.waiting.make_contiguous().sort_unstable();
                 }
                 self.answers += 1;
-                self.failed_in_a_row = 0;
+                (self.failed_in_a_row, io.first_answer) = (0, FirstAnswer::NotAwaited);
                 self.remembered.add(&open.request.content, &answer, now);
                 self.finish(open.number, Ok(answer));
                 return Ok(Answered::Done);
@@ -472,7 +479,8 @@ impl<T: Record> AskRequests<T> {
         let since = self.ended_at.map_or(now, |ended| ended.max(self.failing_since));
         if now.since(since) >= SERVICE_SILENT_MAX_AT_END {
             let unanswered = self.asked.len() + self.waiting.len() + 1;
-            return match unanswered < UNANSWERED_MAX {
+            let most = if self.answers == 0 { UNANSWERED_MAX_AT_FIRST } else { UNANSWERED_MAX };
+            return match unanswered < most {
                 true => Ok(false),
                 false => Err(format!(
                     "the input has ended, and the service of `{}` has answered none of the last \
@@ -509,6 +517,9 @@ impl<T: Record> AskRequests<T> {
     fn warn(&mut self, reason: &str, io: &mut IoQueue) {
         if core::mem::replace(&mut self.has_warned, true) {
             return;
+        }
+        if io.first_answer == FirstAnswer::Awaited {
+            io.first_answer = FirstAnswer::Missing(reason.into());
         }
         let then = match self.is_patient {
             false => "a record becomes a dead letter after its last try".to_string(),

@@ -1,0 +1,85 @@
+//! Refuses a job that keeps its state, and would read its input again under other names.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use super::plan::AppPlan;
+use super::record::EpochRecord;
+use super::recovery::RecoveryError;
+use crate::api::source::{called, is_real_partition};
+
+/// Compares the sources of a plan with the positions in the epoch from which it continues.
+pub(crate) fn check_input(record: &EpochRecord, plan: &AppPlan) -> Result<(), RecoveryError> {
+    if plan.write_again || record.finished {
+        return Ok(());
+    }
+    let mut saved: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (key, task) in &record.tasks {
+        let begun = task.partitions.iter().filter(|it| it.position.is_some() || it.done);
+        let names = begun.map(|it| called(&it.name)).filter(|it| is_real_partition(it));
+        saved.entry(&key.uid).or_default().extend(names);
+    }
+    let is_dropped = |uid: &str| plan.processors.iter().all(|it| it.uid != uid);
+    for source in plan.processors.iter().filter(|it| it.source) {
+        let present: BTreeSet<&str> = source.partitions.iter().map(|it| called(it)).collect();
+        let shared = |names: &[&str]| names.iter().find_map(|it| present.get::<str>(it).copied());
+        let uid = source.uid.clone();
+        let Some(own) = saved.get(uid.as_str()) else {
+            let mut dropped = saved.iter().filter(|(uid, _)| is_dropped(uid));
+            match dropped.find_map(|(earlier, names)| Some((*earlier, shared(names)?))) {
+                Some((earlier, partition)) => {
+                    let (earlier, partition) = (earlier.into(), partition.into());
+                    return Err(RecoveryError::RenamedSource { uid, earlier, partition });
+                }
+                None => continue,
+            }
+        };
+        let place = plan.heirs.earlier_places.get(&uid).filter(|_| shared(own).is_none());
+        if let Some(earlier) = place.and_then(|place| place(own)) {
+            return Err(RecoveryError::MovedInput { uid, earlier });
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::ToString as _;
+    use alloc::sync::Arc;
+    use alloc::vec;
+
+    use super::*;
+    use crate::api::source::Partition;
+    use crate::checkpoint::plan::ProcessorPlan;
+    use crate::checkpoint::record::{Identity, TaskKey};
+    use crate::message::TaskSnapshot;
+
+    /// Why a job with these sources and partitions cannot follow one in which `in` has read `a`.
+    fn refusal(sources: &[(&str, &str)], write_again: bool) -> Option<RecoveryError> {
+        let read = Partition { position: Some(vec![7]), ..Partition::new("a") };
+        let task = TaskSnapshot { partitions: vec![read], ..TaskSnapshot::default() };
+        let tasks = [(TaskKey { uid: "in".into(), index: 0, parallelism: 1 }, task)].into();
+        let mut plan = AppPlan { write_again, ..AppPlan::new(Identity::default(), 1) };
+        for (uid, partition) in sources {
+            let (uid, partitions) = (uid.to_string(), vec![partition.to_string()]);
+            let place = |saved: &[&str]| saved.first().map(|it| it.to_string());
+            plan.heirs.earlier_places.insert(uid.clone(), Arc::new(place));
+            let source = ProcessorPlan { uid, partitions, source: true, ..Default::default() };
+            plan.processors.push(source);
+        }
+        check_input(&EpochRecord { tasks, ..EpochRecord::default() }, &plan).err()
+    }
+
+    #[test]
+    fn input_is_not_read_again_under_another_name_or_path() {
+        assert!(matches!(
+            refusal(&[("new", "a")], false),
+            Some(RecoveryError::RenamedSource { .. })
+        ));
+        assert!(matches!(refusal(&[("in", "b")], false), Some(RecoveryError::MovedInput { .. })));
+        assert_eq!([refusal(&[("new", "a")], true), refusal(&[("in", "b")], true)], [None, None]);
+        assert_eq!(refusal(&[("in", "a")], false), None);
+        assert_eq!(refusal(&[("new", "b")], false), None, "another source of other input");
+        assert_eq!(refusal(&[("in", "a"), ("new", "a")], false), None, "a second reader");
+    }
+}
