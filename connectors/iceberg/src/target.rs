@@ -133,7 +133,8 @@ impl Target {
 
     /// See `Writer::has_earlier_rows`.
     pub(crate) async fn has_earlier_rows(&self, job: &str) -> Result<bool, Failure> {
-        let table = Session::open(&self.table, true).await?.load(None).await?;
+        let found = Session::open(&self.table, false).await?.find().await?;
+        let Some(table) = found else { return Ok(false) };
         if !self.is_exact_copy && !table.properties.contains_key(&Mark::of_job(job)) {
             return Ok(false);
         }
@@ -163,6 +164,10 @@ impl Target {
         let table = session.load(None).await?;
         let last = LastCommit::of(&table, delivered);
         match last.check(&session, &table).await {
+            // Only the owner of a log rolls it back or replaces it. The next delivery tells of that.
+            Err(failure) if failure.is_final() && self.table.key.is_empty() => {
+                return Ok(delivered.stamp);
+            }
             Err(failure) if failure.is_final() && table.head(REPLACEMENT).is_some() => {
                 let view = BranchView::only(&session, true);
                 last.check(&view, &table.on(view.branches)).await?;

@@ -29,6 +29,7 @@ fn plan_of(target: &Target, make: impl FnOnce(&Typed) -> Plan) -> Plan {
 macro_rules! delegate_to_target {
     () => {
         const HAS_LINEAGE: bool = true;
+        const KNOWS_JOBS: bool = true;
 
         async fn verify(&self, delivered: LineagePoint) -> Result<u64, Failure> {
             self.target.verify(delivered).await

@@ -131,6 +131,7 @@ pub struct RefusedRecords {
     first_attempt: Option<JobPanic>,
     /// The warning about the first record of a capture that has not run again.
     not_repeated: Arc<OnceLock<String>>,
+    first_late: Arc<OnceLock<String>>,
 }
 
 impl RefusedRecords {
@@ -149,6 +150,12 @@ impl RefusedRecords {
     pub fn worst(&self) -> Option<RefusedRecord> {
         let all = self.all();
         all.iter().filter(|it| it.is_quarantined()).min_by_key(|it| it.place.is_none()).cloned()
+    }
+
+    /// Which operator has first quarantined a late record, and what that record has missed.
+    #[must_use]
+    pub fn first_late(&self) -> Option<&str> {
+        self.first_late.get().map(String::as_str)
     }
 
     /// Warns if a test has not tried a quarantined record of its capture.
@@ -193,6 +200,11 @@ impl Observer for RefusedRecords {
                 let fate =
                     if is_dead_letter { RecordFate::DeadLetter } else { RecordFate::Quarantined };
                 self.add(RefusedRecord { operator, key, place, record, reason, fate });
+            }
+            Observation::QuarantinedLate(entry) => {
+                let (operator, error) = (&entry.operator, &entry.error);
+                let text = || format!("`{operator}` has quarantined a late record: {error}");
+                self.first_late.get_or_init(text);
             }
             Observation::NotRepeated { entry, is_late } => {
                 let why = if is_late { "it is late by now" } else { "its type has changed" };

@@ -140,13 +140,13 @@ impl<'a> TableDelivery<'a> {
              AND (oid = {0} OR {0} IN (SELECT relid FROM pg_partition_ancestors(oid))) LIMIT 1",
             self.table.oid
         );
-        let unlogged = connection.row(&sql).await?.map(|[name]| {
-            format!(
-                "the table {name} is unlogged, so a crash of the server empties it, which the job \
-                 cannot tell from a `TRUNCATE`; run `ALTER TABLE {name} SET LOGGED`"
-            )
-        });
-        Ok(keys.iter().map(warning).chain(unlogged).collect())
+        if let Some([name]) = connection.row(&sql).await? {
+            return stop(format_args!(
+                "the table {name} is unlogged, so a crash of the server would lose committed rows \
+                 unnoticed; run `ALTER TABLE {name} SET LOGGED`"
+            ));
+        }
+        Ok(keys.iter().map(warning).collect())
     }
 
     /// The foreign keys between the table and another one that sinks write, unless they are off.

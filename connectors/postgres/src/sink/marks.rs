@@ -43,9 +43,16 @@ impl<'a> BatchMarks<'a> {
         let name = delivered.name();
         let found = self.parse(connection.row(&self.select(&name)).await?)?;
         match self.loss(connection, found, delivered.stamp).await? {
+            Some(_) if self.is_rotated(found.1) => Ok(delivered.stamp),
             Some(loss) => self.refuse(&loss, delivered.stamp),
             None => Ok(found.0),
         }
+    }
+
+    /// True if a mark names another table, and the sink appends: the owner of a log may rotate its
+    /// table while the job is stopped.
+    const fn is_rotated(&self, marked: u32) -> bool {
+        !self.is_copy && marked != self.table.oid
     }
 
     /// The name of the mark that says that a job has written to the table.
@@ -70,6 +77,10 @@ impl<'a> BatchMarks<'a> {
     pub(super) async fn has_job(&self, connection: &mut PgConnection, job: &str) -> Result<bool> {
         let [any, own] = [format!("job {job} in "), self.of_job(job)].map(|it| escape_literal(&it));
         let (marks, oid) = (&self.sql, self.table.oid);
+        let missing = format!("SELECT 1 WHERE to_regclass({}) IS NULL", escape_literal(marks));
+        if !connection.query(&missing).await?.is_empty() {
+            return Ok(false);
+        }
         let sql = format!(
             "SELECT 1 FROM {marks} \
              WHERE writer = {own} OR target = {oid} AND starts_with(writer, {any})"
@@ -97,8 +108,7 @@ impl<'a> BatchMarks<'a> {
         match self.loss(connection, found, expected).await? {
             None if mark.0 >= next => Ok(MarkStatus::Repeat),
             None => Ok(MarkStatus::New { warning: None }),
-            // The owner of a log may rotate its table while the job is stopped.
-            Some(loss) if !self.is_copy && (mark.0, next) == (0, 1) => {
+            Some(loss) if self.is_rotated(found.1) && (mark.0, next) == (0, 1) => {
                 let warning = format!("{loss}; the sink appends only later rows");
                 Ok(MarkStatus::New { warning: Some(warning) })
             }

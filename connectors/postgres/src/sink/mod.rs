@@ -313,6 +313,7 @@ impl<In: Record> TableWriter<In> {
 impl<In: Record> Writer for TableWriter<In> {
     type In = In;
     const HAS_LINEAGE: bool = true;
+    const KNOWS_JOBS: bool = true;
 
     fn place(&self) -> String {
         format!("{}/{}", self.database, self.table)
@@ -360,7 +361,8 @@ impl<In: Record> Writer for TableWriter<In> {
     }
 
     async fn verify(&self, delivered: LineagePoint) -> Result<u64, Failure> {
-        self.call(async |it, table, _| BatchMarks::of(table, true).verify(it, delivered).await)
+        let is_copy = self.mode != WriteMode::Append;
+        self.call(async |it, table, _| BatchMarks::of(table, is_copy).verify(it, delivered).await)
             .await
     }
 

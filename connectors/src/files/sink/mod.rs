@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gear_core::api::Record;
-use gear_core::api::sink::{SinkConnector, SinkTask};
+use gear_core::api::sink::{SinkConnector, SinkTarget, SinkTask};
 use gear_core::effect::IoRequest;
 
 use super::{ROLL_AFTER_DEFAULT, ROLL_BYTES_DEFAULT};
@@ -257,6 +257,11 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
 
     fn place(&self) -> Option<String> {
         Some(self.names.folder.clone())
+    }
+
+    fn target(&self) -> Option<SinkTarget> {
+        let Names { folder, prefix, .. } = &self.names;
+        Some(SinkTarget::Files(format!("{}/{prefix}", folder.trim_start_matches("./"))))
     }
 
     /// Removes the receipts. If that fails, they only take room.

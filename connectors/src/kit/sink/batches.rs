@@ -256,10 +256,12 @@ impl<F: Faults> OpenBatches<F> {
 
     fn check_request(&self) -> gear_core::effect::IoRequest {
         self.request_of(self.lineage_options.map(|options| {
-            let is_new = options.is_new_job && !self.is_restored && self.last.index == 0;
-            match is_new && !options.replaces_rows && !self.expected.may_differ {
-                true => TableCheck::New { is_copy: options.is_copy },
-                false => TableCheck::Start(self.expected.clone()),
+            let is_first = !self.is_restored && self.last.index == 0;
+            let is_checked = is_first && !options.replaces_rows && !self.expected.may_differ;
+            match (is_checked, options.is_new_job, options.is_copy) {
+                (true, true, is_copy) => TableCheck::New { is_copy },
+                (true, false, true) => TableCheck::Joins,
+                _ => TableCheck::Start(self.expected.clone()),
             }
         }))
     }

@@ -123,6 +123,8 @@ pub(super) enum TableCheck {
     New {
         is_copy: bool,
     },
+    /// A sink that keeps a copy is new in a job with state.
+    Joins,
     Start(ExpectedTable),
     /// The sink has had nothing to deliver for a while. A copy has to have got this far.
     Idle(Option<LineagePoint>),
@@ -157,6 +159,15 @@ pub(super) fn earlier_rows(job: &str, is_copy: bool) -> String {
     }
 }
 
+/// Why a sink without state must not continue a copy, in a job that has state.
+pub(super) fn missed_changes() -> String {
+    format!(
+        "the job's state does not know this sink, and the table has rows from before. They lack \
+         the changes of the time in which the job did not write to it. For an exact copy, {REPAIR}. \
+         If the sink only has a new name, or these rows are right, add `--write-again`"
+    )
+}
+
 impl ExpectedTable {
     /// Adds a saved lineage, with the batches that may not have been delivered.
     pub(super) fn add(&mut self, saved: Lineage, waiting: &[Option<BatchLink>]) {
@@ -166,7 +177,7 @@ impl ExpectedTable {
         self.lineages.push((first.map_or(sealed, |it| it.previous), sealed.stamp));
     }
 
-    /// Stops if a copy has lost batches or is another table, or if the table is ahead of the job.
+    /// Stops if the table has lost batches or is ahead of the job, or if a copy is another table.
     pub(super) async fn compare(&self, writer: &impl Writer) -> Result<(), Failure> {
         let moved = self.moved_from.as_ref().filter(|_| self.is_copy && !self.may_differ);
         let moved = moved.map(|earlier| {
@@ -182,8 +193,6 @@ impl ExpectedTable {
                     return Err(self.ahead(LineagePoint { stamp, ..*delivered }));
                 }
                 Ok(_) => {}
-                // The owner of a log may rotate its table while the job is stopped.
-                Err(failure) if failure.is_final() && !self.is_copy => {}
                 Err(failure) if failure.is_final() && self.is_replacing => {
                     return Err(Failure::stop(format_args!(
                         "the table lacks what the unfinished repair has written so far; {REPAIR}"

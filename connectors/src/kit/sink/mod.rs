@@ -15,7 +15,7 @@ use std::time::Duration;
 use gear_core::api::driver::{Connection, Driver};
 use gear_core::api::record::Meta;
 use gear_core::api::sink::{
-    Answered, ObjectRef, Pending, Sink, SinkConnector, SinkContext, SinkTask, Waiting,
+    Answered, ObjectRef, Pending, Sink, SinkConnector, SinkContext, SinkTarget, SinkTask, Waiting,
 };
 use gear_core::api::{Files, Record};
 use gear_core::effect::IoError;
@@ -25,7 +25,7 @@ use super::{Failure, Refused};
 use crate::faults::{Faults, NoFaults};
 use batch::{Batch, DeliveryCommand, DeliveryReply, Known};
 use batches::{BatchSettings, LineageOptions, OpenBatches};
-use lineage::{LineagePoint, TableCheck, earlier_rows};
+use lineage::{LineagePoint, TableCheck, earlier_rows, missed_changes};
 use state::SinkState;
 
 /// Default size of a batch, in bytes: less than most servers accept in one request.
@@ -47,6 +47,10 @@ pub trait Writer: Send + Sync + 'static {
     /// True if its output keeps the stamp of each batch's link, and it follows `--replace-rows`.
     #[doc(hidden)]
     const HAS_LINEAGE: bool = false;
+
+    /// True if it answers [`Self::has_earlier_rows`], and its place names one table.
+    #[doc(hidden)]
+    const KNOWS_JOBS: bool = false;
 
     /// Stops if the output lacks a batch of a lineage up to this one. Returns its last stamp.
     #[doc(hidden)]
@@ -265,11 +269,15 @@ impl<W: Writer, F: Faults> SinkConnector for KitSink<W, F> {
     fn check_start_over(&self, task: &SinkTask) -> Result<(), String> {
         let Deliverer { name, writer, timeout } = &self.driver;
         let has_rows = || crate::kit::call(*timeout, writer.has_earlier_rows(&task.app));
-        // The task tells of any other trouble, such as a table that it has yet to create.
-        match W::HAS_LINEAGE && !self.replaces_rows && has_rows().unwrap_or(false) {
+        let failed = |failure: Failure| failure.of(name).to_string();
+        match W::KNOWS_JOBS && !self.replaces_rows && has_rows().map_err(failed)? {
             true => Err(format!("{name}: {}", earlier_rows(&task.app, self.needs_order))),
             false => Ok(()),
         }
+    }
+
+    fn target(&self) -> Option<SinkTarget> {
+        W::KNOWS_JOBS.then(|| SinkTarget::Server(self.batching.place.clone()))
     }
 
     fn driver(&self) -> Option<Arc<dyn Driver>> {
@@ -455,6 +463,11 @@ impl<W: Writer> Connection for Deliverer<W> {
                 Some(TableCheck::New { is_copy }) => {
                     if self.writer.has_earlier_rows(command.known.job).await? {
                         return Err(Failure::stop(earlier_rows(command.known.job, is_copy)));
+                    }
+                }
+                Some(TableCheck::Joins) => {
+                    if self.writer.has_earlier_rows(command.known.job).await? {
+                        return Err(Failure::stop(missed_changes()));
                     }
                 }
                 Some(TableCheck::Start(expected)) => expected.compare(&*self.writer).await?,

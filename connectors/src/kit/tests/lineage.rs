@@ -126,9 +126,25 @@ fn a_log_gets_no_row_twice_from_a_start_without_state_or_with_an_older_one() {
     }
     assert_eq!(said(start(&log, 20, Some(&newer))), "");
     table.0.lock().unwrap().clear();
-    for saved in [None, Some(&older), Some(&newer)] {
-        assert_eq!(said(start(&log, 20, saved)), "", "its owner has emptied it");
-    }
+    assert_eq!(said(start(&log, 20, None)), "", "its owner has emptied it");
+    let restored = complaint(|| drop(start(&log, 20, Some(&newer))));
+    assert!(restored.contains("has lost rows"), "{restored}");
+}
+
+#[test]
+fn a_sink_that_returns_to_a_running_job_does_not_continue_its_copy() {
+    let table = Table::default();
+    let join = || {
+        let mut task = Task::new(&table.sink());
+        assert_eq!(
+            task.writer.check(&[], Epoch(7), &mut crate::model::ModelDisk::new(0)),
+            Ok(true)
+        );
+        task.call(|writer, cx| writer.open(&[], cx)).unwrap();
+        task
+    };
+    join().epoch(8, [1]);
+    assert!(complaint(|| drop(join())).contains("They lack the changes"));
 }
 
 #[test]

@@ -140,7 +140,8 @@ fn ordinary_migrations_and_maintenance_go_on() {
         "ALTER TABLE items ADD user_id int",
         "VACUUM FULL items",
         "ALTER TABLE items ALTER name TYPE varchar(20), ALTER name SET NOT NULL",
-        "CLUSTER items USING items_pkey; ALTER TABLE items ALTER name SET DEFAULT 'x'",
+        "CLUSTER items USING items_pkey",
+        "ALTER TABLE items ALTER name SET DEFAULT 'x'",
         "ALTER TABLE items ALTER name TYPE text",
         "ALTER TABLE items DROP x, ADD y float DEFAULT random()",
     ] {

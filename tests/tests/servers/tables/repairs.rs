@@ -200,7 +200,9 @@ fn a_repair_tells_of_a_table_that_deletes_more_or_less_than_its_old_rows() {
            ADD FOREIGN KEY (user_id) REFERENCES {COPY} ON DELETE CASCADE;
          INSERT INTO {COPY} VALUES (9, 'b', 9), (2, 'x', 9); UPDATE items SET user_id = 2"
     ));
-    let _ = items.job(&REPAIR).wait().refused(&["is unlogged", "`.as_replica()`"]);
+    let _ = items.job(&REPAIR).wait().refused(&["is unlogged", "SET LOGGED"]);
+    items.sql(&format!("ALTER TABLE {COPY} SET LOGGED"));
+    let _ = items.job(&REPAIR).wait().refused(&["`.as_replica()`"]);
     drop(items.copied(&["--replace-rows", "--replica"]));
     items.sql(&format!(
         "CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
