@@ -294,8 +294,10 @@ where
 {
     let mut app = App::new(name, options, settings);
     describe(&mut app)?;
-    app.finish().map_err(|errors| {
+    let job = app.finish().map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
-        lines.join("\n").into()
-    })
+        lines.join("\n")
+    })?;
+    super::targets::check_files(&job)?;
+    Ok(job)
 }

@@ -12,4 +12,5 @@ pub(crate) mod process;
 pub(crate) mod replace_rows;
 pub(crate) mod report;
 pub(crate) mod savepoint;
+mod targets;
 pub mod testing;

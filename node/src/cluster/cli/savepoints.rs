@@ -32,7 +32,7 @@ pub(super) struct Delete {
     #[arg(value_name = "ID")]
     app: String,
 
-    /// Also delete committed output that may not have been delivered
+    /// Also delete quarantined records, and committed output that may not have been delivered
     #[arg(long)]
     discard_output: bool,
 }

@@ -232,7 +232,7 @@ pub(crate) struct RecordsQuery {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DeleteQuery {
-    /// Also delete committed output that may not have been delivered.
+    /// Also delete quarantined records, and committed output that may not have been delivered.
     #[serde(default)]
     pub discard_output: bool,
 }

@@ -31,6 +31,13 @@ pub enum RunError {
         /// The process that holds it.
         holder: String,
     },
+    /// Another process runs the job with another state folder, and writes to this table or topic.
+    #[error(
+        "another process runs this job with another state folder, and writes to {0} too, which \
+         would get each record twice: stop one of them. If they read different input, add \
+         `--write-again`"
+    )]
+    TargetInUse(String),
     /// The state folder cannot be used.
     #[error(
         "the state folder {} cannot be used: {reason}; correct this, or choose another folder with \

@@ -134,7 +134,8 @@ fn inherit(file: Weak<File>, is_ours: Arc<AtomicBool>) -> std::io::Result<()> {
     std::thread::Builder::new().name("gear-lock".into()).spawn(wait).map(drop)
 }
 
-fn patiently(file: &File) -> Result<(), TryLockError> {
+/// Locks a file, and waits a little for a process that is about to end.
+pub(crate) fn patiently(file: &File) -> Result<(), TryLockError> {
     let until = Instant::now() + LOCK_WAIT;
     loop {
         match file.try_lock() {

@@ -51,6 +51,7 @@ pub(crate) use arguments::{Arguments, VaryingOption};
 use dashboard::Dashboard;
 use earlier::Earlier;
 pub use error::RunError;
+pub(super) use lock::patiently;
 use mailbox::Mailbox;
 pub(crate) use master::{TICK, warn_of_slow_call};
 pub(crate) use signals::stop_on_interrupt;
@@ -132,6 +133,8 @@ pub(crate) fn run_with(
     if is_alone {
         sweep(&folder);
     }
+    let writes_again = options.write_again || options.fall_back;
+    let _targets = (is_alone && !writes_again).then(|| super::targets::lock(job)).transpose()?;
     check_guarantee(job, options)?;
     if let Some(target) = &options.quarantine {
         crate::runtime::quarantine::check(target).map_err(RunError::Quarantine)?;
@@ -144,7 +147,7 @@ pub(crate) fn run_with(
         let identity = arguments.identity(name);
         // A mistake in the command must not cost the output of the earlier runs.
         plan(job, identity.clone(), options, &mut files)?;
-        for sink in job.sinks.iter().filter(|_| !options.write_again && !options.fall_back) {
+        for sink in job.sinks.iter().filter(|_| !writes_again) {
             let refused = |reason| RunError::Output { name: sink.name.clone(), reason };
             sink.connector.check_start_over(name, &sink.name).map_err(refused)?;
         }
@@ -196,7 +199,7 @@ pub(crate) fn run_with(
         job.sinks.iter().for_each(|sink| sink.connector.clean_up());
     }
     match report.outcome {
-        Outcome::Finished { .. } if has_input => program::note(objects.as_ref()),
+        Outcome::Finished { .. } if has_input => program::note(objects.as_ref())?,
         Outcome::Finished { .. } | Outcome::AlreadyFinished { .. } => {
             program::compare(objects.as_ref())?;
         }

@@ -40,11 +40,10 @@ pub(super) fn forget(store: &dyn ObjectStore) -> Result<(), RunError> {
     ask(store, StoreRequest::Delete { name: OBJECT.into() }).map(drop)
 }
 
-/// This program has finished the job. If that cannot be noted, the result is complete all the same.
-pub(super) fn note(store: &dyn ObjectStore) {
-    if let Some(hash) = own_hash() {
-        let _ = ask(store, StoreRequest::Put { name: OBJECT.into(), bytes: hash.into() });
-    }
+/// This program has finished the job.
+pub(super) fn note(store: &dyn ObjectStore) -> Result<(), RunError> {
+    let Some(hash) = own_hash() else { return Ok(()) };
+    ask(store, StoreRequest::Put { name: OBJECT.into(), bytes: hash.into() }).map(drop)
 }
 
 /// Fails if another program is known to have finished the job.

@@ -1,6 +1,6 @@
 //! How a job's binary describes its job.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -64,6 +64,9 @@ pub(crate) struct Description {
     pub output: BTreeMap<String, String>,
     /// The kind of connector of each source and sink, such as `kafka`, if it names one.
     pub connectors: BTreeMap<String, String>,
+    /// The tables and topics to which no other app of this job may write.
+    #[serde(default)]
+    pub targets: BTreeSet<String>,
 }
 
 /// Prints the description of a job.
@@ -128,6 +131,7 @@ pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
             .filter_map(|sink| Some((sink.name.clone(), sink.connector.place()?)))
             .collect_map(),
         connectors: connectors(&built.sources, &built.sinks),
+        targets: crate::job::targets::on_servers(&built),
     };
     print_answer(MARK, &description)
 }

@@ -50,7 +50,8 @@ const EXECUTOR: ExecutorId = ExecutorId(0);
 ///
 /// If the job has refused a record, the harness panics when it is dropped, unless the test has
 /// chosen `BadRecord::Keep` with [`Setup::on_bad_record`], or got records from
-/// [`Self::quarantined`].
+/// [`Self::quarantined`]. The same holds for a late record that is quarantined; for those it is also
+/// enough to ask [`Self::late`].
 ///
 /// If a source always has another record at once, such as a `generate::source()` that is unbounded,
 /// `run` panics after 10 million rounds.
@@ -80,6 +81,8 @@ pub struct Harness {
     expects_bad_records: Cell<bool>,
     /// True once it has asked for the quarantine. That may have been before their commit.
     has_looked: Cell<bool>,
+    /// True once it has counted late records.
+    has_counted_late: bool,
     /// How much time has to pass until a request is retried whose function has panicked.
     skipped_backoff: Option<Duration>,
     /// The operator and the reason of the last request that has failed.
@@ -96,6 +99,13 @@ impl Drop for Harness {
             panic!(
                 "{refused}\n  if the test expects bad records, look at `quarantined()` after an \
                  epoch, or add .on_bad_record(BadRecord::Keep)"
+            );
+        }
+        if let Some(late) = self.refused.first_late().filter(|_| !is_told && !self.has_counted_late)
+        {
+            panic!(
+                "{late}\n  if the test expects late records, look at `late(name)`, or add \
+                 .on_bad_record(BadRecord::Keep)"
             );
         }
         if let Some((operator, reason)) = self.failed_request.take().filter(|_| !is_told) {
@@ -245,6 +255,7 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
             refused,
             expects_bad_records: Cell::new(self.expects_bad_records),
             has_looked: Cell::new(false),
+            has_counted_late: false,
             skipped_backoff: None,
             failed_request: None,
             has_skipped_silence: false,
@@ -421,6 +432,7 @@ impl Harness {
     /// # Panics
     /// If the job has no processor of this name.
     pub fn late(&mut self, uid: &str) -> u64 {
+        self.has_counted_late = true;
         self.figures(uid).iter().map(|figures| figures.late).sum()
     }
 

@@ -41,7 +41,7 @@ pub(crate) struct UnknownApp {
 
 /// Deletes the state of an app that has ended: its epochs and its quarantined records. The app
 /// cannot be restarted after that. Refused while another app uses the state, while there are
-/// savepoints, and while committed output may not be visible yet.
+/// savepoints or quarantined records, and while committed output may not be visible yet.
 #[utoipa::path(delete, path = "/apps/{app}/state",
     operation_id = "delete_state", tag = TAG, params(("app" = String, Path), DeleteQuery),
     responses((status = 200, body = Done), (status = "default", body = Problem)))]
@@ -98,11 +98,19 @@ pub(crate) async fn delete(
             SILENCE_MIN.as_secs() / 60
         )));
     }
-    if !query.discard_output && has_waiting_output(&api.commit_log(&state).await?) {
+    let log =
+        if query.discard_output { History::default() } else { api.commit_log(&state).await? };
+    if log.has_waiting_output() {
         return Err(refused(format!(
             "`{state}` may have committed output that is not visible yet, because the app was \
              killed or has failed. To deliver it, run `gear-node restart \
              {app}`, and then stop the app. To lose it, add `--discard-output`"
+        )));
+    }
+    if objects.iter().any(|it| log.is_quarantined(it.location.as_ref())) {
+        return Err(refused(format!(
+            "`{state}` has quarantined records, which are in no output: `gear-node quarantine \
+             {app}` shows them. To lose them, add `--discard-output`"
         )));
     }
     // Without its commit log, the state cannot be used any more, even if the rest has to stay.
@@ -110,13 +118,6 @@ pub(crate) async fn delete(
     savepoints::remove(&*store, objects).await.map_err(failed)?;
     api.backend().checkpoints().remove_empty_folders(&format!("apps/{state}")).await;
     Ok(Json(Done { done: format!("the state in `{state}` was deleted") }))
-}
-
-/// True if a sink has saved something in the last epoch, and its output is not known to be visible.
-fn has_waiting_output(log: &History) -> bool {
-    let last = log.epochs.last().map(|(_, record)| record);
-    let open = last.filter(|it| log.closed < Some(it.epoch));
-    open.is_some_and(|it| it.tasks.values().any(|task| !task.pending.is_empty()))
 }
 
 /// The folder of an app that the masters do not know, by its number or the name of the folder. None
@@ -268,6 +269,27 @@ mod tests {
         assert_eq!(ask().await, Ok(()));
     }
 
+    #[tokio::test]
+    async fn quarantined_records_are_deleted_only_if_the_user_says_so() {
+        use gear_core::checkpoint::{EpochRecord, Record};
+        let double = Arc::new(Double::new(1));
+        let api = api(&double, Access::everybody(), None);
+        let object = "quarantine/in/t1-a1-e0000000007";
+        let mut record = EpochRecord { epoch: Epoch(9), ..EpochRecord::default() };
+        record.aside.put(object);
+        double.write_record(AppId(2), &Record::Epoch(record));
+        let path = double.folder.path().join("checkpoints/apps/app-2").join(object);
+        fs::create_dir_all(path.parent().expect("it has one")).expect("it is ours");
+        File::create(path).expect("it is ours");
+        let ask = async |discard_output| {
+            let query = Params(DeleteQuery { discard_output });
+            delete(State(api.clone()), Path("2".into()), query).await.map(drop)
+        };
+        let problem = ask(false).await.expect_err("it has a record");
+        assert!(problem.detail.contains("has quarantined records"), "{problem}");
+        assert_eq!(ask(true).await, Ok(()));
+    }
+
     #[test]
     fn output_waits_until_the_app_has_stopped_with_its_epoch() {
         use gear_core::checkpoint::record::{EpochRecord, TaskKey};
@@ -276,7 +298,7 @@ mod tests {
         let waits = |tasks, closed| {
             let record = EpochRecord { epoch: Epoch(7), tasks, ..EpochRecord::default() };
             let epochs = vec![(gear_core::id::LogNumber(1), record)];
-            has_waiting_output(&History { epochs, closed, ..History::default() })
+            History { epochs, closed, ..History::default() }.has_waiting_output()
         };
         let output = || [(task.clone(), sink.clone())].into();
         assert!(waits(output(), None) && waits(output(), Some(Epoch(6))));

@@ -14,6 +14,7 @@ use super::TAG;
 use super::binaries::spread;
 use super::forgotten::{UnknownApp, avoid_old_state, check_state, unknown_app};
 use super::locality::tell_input;
+use super::rivals::rival;
 use super::savepoints::{find_savepoint, note_on};
 use crate::cluster::api::changes::versions::submitted;
 use crate::cluster::api::http::extract::{Idempotency, Json as Body};
@@ -167,6 +168,7 @@ async fn prepare(
     } else {
         None
     };
+    let obstacle = obstacle.or(rival(api, &spec, &description).await?);
     Ok(Submission { digest, spec, description, note, obstacle })
 }
 
@@ -446,6 +448,34 @@ mod tests {
         let unknown = RequestId { client: 1, number: 2 };
         assert_eq!(ask(Some(unknown)).await, Err(Code::Refused), "it is not repeated");
         assert_eq!(ask(Some(known)).await, Ok(3));
+    }
+
+    #[tokio::test]
+    async fn a_second_app_of_a_job_does_not_write_to_the_table_of_one_that_runs() {
+        let double = Arc::new(Double::new(1));
+        let api = api(&double, Access::everybody(), None);
+        let request = known_job(&api);
+        let digest: Digest = request.binary.parse().expect("it is one");
+        let job = Description { targets: ["the table".into()].into(), ..description() };
+        let job_of = |arguments: &[String]| {
+            let job = Description { arguments: arguments.into(), ..job.clone() };
+            api.describer().keep((digest, arguments.into()), Arc::new(job));
+        };
+        let ask = async |arguments: &[String]| {
+            job_of(arguments);
+            let request = SubmitRequest { arguments: arguments.into(), ..request.clone() };
+            let prepared = prepare(&api, request, StateFolder::ByNumber).await;
+            prepared.expect("it is a job").obstacle.unwrap_or_default()
+        };
+        let run = |binary| {
+            let running = &mut double.apps.lock().expect("not poisoned")[0].spec;
+            (running.binary, running.arguments) = (binary, Vec::new());
+        };
+        run(vec![1; 32]);
+        assert_eq!(ask(&[]).await, "");
+        run(digest.to_bytes());
+        assert!(ask(&[]).await.contains("writes to the table too"));
+        assert_eq!(ask(&["--write-again".into()]).await, "");
     }
 
     #[test]

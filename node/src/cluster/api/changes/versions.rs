@@ -265,7 +265,8 @@ mod tests {
     #[test]
     fn the_next_version_needs_a_consent_of_its_own_to_lose_state() {
         let mut apps = double::versions(&[(1, 5), (2, 7)]);
-        apps[0].spec.arguments = words("--fast --drop-state --fall-back --write-again -- --drop-state");
+        apps[0].spec.arguments =
+            words("--fast --drop-state --fall-back --write-again -- --drop-state");
         let kept = words("--fast -- --drop-state");
         let request = UpdateRequest { binary: Some("03".repeat(32)), ..UpdateRequest::default() };
         let next = request

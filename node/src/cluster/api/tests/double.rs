@@ -441,6 +441,7 @@ pub(crate) fn description() -> Description {
         fleeting: Vec::new(),
         output: Default::default(),
         connectors: BTreeMap::new(),
+        targets: Default::default(),
     }
 }
 
