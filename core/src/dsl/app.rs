@@ -170,6 +170,7 @@ impl<O> App<O> {
         builder.check_corrections();
         builder.check_standing();
         builder.check_ends();
+        builder.check_timeless();
         let mut errors = core::mem::take(&mut builder.errors);
         let mut own_warnings = core::mem::take(&mut builder.warnings);
         let mut sources = core::mem::take(&mut builder.sources);

@@ -9,6 +9,7 @@ use crate::dag::{Graph, GraphWarning, LATE_OUTPUT, Partitioner};
 use crate::dsl::app::SourceInfo;
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobBuilder, JobError, UpstreamLink};
 use crate::dsl::model::{Model, ModelNode, ModelOp};
+use crate::flow::operators::join::interval::Partners;
 use crate::flow::operators::window::Spans;
 use crate::flow::operators::window::gaps::Bounds;
 use crate::time::Duration;
@@ -29,6 +30,8 @@ pub(super) struct StreamFacts {
     pub(super) one_to_one: BTreeSet<usize>,
     /// The aggregates that need not ever emit their values.
     pub(super) silent: BTreeSet<usize>,
+    /// The streams without event time that a union with a timed one has made part of it.
+    pub(super) timeless: BTreeSet<usize>,
     /// The operators that change event times behind a source with watermarks.
     pub(super) changes_times: BTreeSet<usize>,
 }
@@ -229,6 +232,14 @@ impl JobBuilder {
                     next.extend(inputs.iter().filter(|_| port == 0));
                     false
                 }
+                ModelOp::Join { partners, .. } => {
+                    // Each record gets only one row of the right input of a join as of a time.
+                    let sides = if matches!(partners, Partners::AsOf { .. }) { 1 } else { 2 };
+                    let tagged = inputs.iter().flat_map(|both| &self.model.nodes[both.0].inputs);
+                    let sides = tagged.take(sides).flat_map(|it| &self.model.nodes[it.0].inputs);
+                    next.extend(sides.filter(|_| port == 0));
+                    false
+                }
                 ModelOp::Aggregate { updates, .. } => updates.load(Ordering::Relaxed),
                 ModelOp::Changes(_) | ModelOp::Foreign { .. } => true,
                 _ => self.facts.updating.contains(&index),
@@ -288,6 +299,42 @@ impl JobBuilder {
         if self.sources_before(right).all(is_there) {
             self.facts.half_timed.retain(|it| it.union != both || it.without.1 != right);
         }
+    }
+
+    /// Refuses the windows of time that get records without one, which would all be in one window
+    /// at the beginning or the end of time.
+    pub(super) fn check_timeless(&mut self) {
+        let is_of_time = |node: &&ModelNode| {
+            matches!(
+                node.op,
+                ModelOp::Window { .. } | ModelOp::Sessions { bounds: Bounds::Gap { .. }, .. }
+            )
+        };
+        let errors = self.model.nodes.iter().filter(is_of_time).filter_map(|window| {
+            let origin = self.timeless_before(window)?.name.clone();
+            Some(JobError::RecordsWithoutTime { window: window.name.clone(), origin })
+        });
+        let errors: Vec<_> = errors.collect();
+        self.errors.extend(errors);
+    }
+
+    /// The operator whose records reach a window as they are, and have no event time.
+    fn timeless_before(&self, window: &ModelNode) -> Option<&ModelNode> {
+        let (mut found, mut next) = (BTreeSet::new(), window.inputs.clone());
+        while let Some((index, port)) = next.pop() {
+            let node = &self.model.nodes[index];
+            if !found.insert((index, port)) || port != 0 || self.sets_times.contains(&index) {
+                continue;
+            }
+            let is_final = matches!(node.op, ModelOp::Aggregate { .. }) && node.delays_results();
+            // An endless stream without event time is refused because it has no watermarks.
+            let ends = || self.endless_source(index).is_none();
+            if (is_final || self.facts.timeless.contains(&index)) && ends() {
+                return Some(node);
+            }
+            next.extend(node.inputs.iter().filter(|_| self.passes_all(index)));
+        }
+        None
     }
 
     /// Refuses the aggregates whose values never come.

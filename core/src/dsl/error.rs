@@ -289,6 +289,18 @@ pub enum JobError {
         /// The operator with the windows.
         window: String,
     },
+    /// A window of time that gets records without an event time.
+    #[error(
+        "`{window}` gets the records of `{origin}`, which have no event time, so they would all be \
+         in one window; if `{origin}` is a source, call .timed(...) after it; if it is an \
+         aggregate, put the window before it"
+    )]
+    RecordsWithoutTime {
+        /// The operator with the windows.
+        window: String,
+        /// The stream of those records.
+        origin: String,
+    },
     /// An aggregate behind an operator whose results replace each other.
     #[error(
         "`{aggregate}` gets a new value of a key from `{table}` whenever that changes; if \

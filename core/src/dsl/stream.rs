@@ -462,6 +462,9 @@ impl<T: Record, C: Flow<Out = T>> Stream<T, C> {
             _ => None,
         };
         let nodes = Vec::from([self.draft.node, other.draft.node]);
+        let is_timeless = |it: &&DraftProcessor| timed && !it.timed && !it.has_times;
+        let timeless = [&self.draft, &other.draft].into_iter().find(is_timeless);
+        self.builder.borrow_mut().facts.timeless.extend(timeless.map(|it| it.node.0));
         let (builder, mut upstream, draft) = self.readable();
         let (_, others, _) = other.readable();
         upstream.extend(others);

@@ -4,7 +4,7 @@ use gear_core::api::Firing;
 use gear_core::clock::Watermarks;
 use gear_core::dag::Partitioner;
 use gear_core::dsl::{
-    App, Job, JobError, Session, Settings, Sliding, Stream, TimeWindows, Tumbling,
+    App, AsOf, Job, JobError, Session, Settings, Sliding, Stream, TimeWindows, Tumbling,
 };
 use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::time::{Duration, EventTime};
@@ -452,6 +452,44 @@ fn an_aggregate_of_values_that_replace_each_other_is_refused() {
     let tenth = counts(&mut chosen).updates().filter("tenth", |(_, count)| *count == 10);
     tenth.key_by(|_| ()).count("second").sink("out", drain());
     assert!(!is_refused(chosen), "each number passes once");
+}
+
+#[test]
+fn an_aggregate_over_updates_is_refused_behind_a_join_unless_they_are_its_table() {
+    let is_refused = |are_left: bool| {
+        let mut app = app(1);
+        let mut numbers = |name: &str| {
+            app.source(name, nothing::<u64>()).watermarks(Watermarks::monotonic()).key_by(|it| *it)
+        };
+        let counts = numbers("one").count("first").updates().key_by(|it| it.0);
+        let (others, time) = (numbers("two"), AsOf::event_time());
+        if are_left {
+            let pairs = counts.join(others, time).inner("join");
+            pairs.key_by(|_| ()).count("second").sink("out", drain());
+        } else {
+            let pairs = others.join(counts, time).inner("join");
+            pairs.key_by(|_| ()).count("second").sink("out", drain());
+        }
+        let [aggregate, table] = ["second", "first"].map(str::to_owned);
+        errors(app).contains(&JobError::ReplacedValues { aggregate, table })
+    };
+    assert!(is_refused(true) && !is_refused(false));
+}
+
+#[test]
+fn a_window_of_records_without_event_time_is_refused() {
+    let windows = || Tumbling::of(Duration::from_secs(10));
+    let timed =
+        |app: &mut App| app.source("one", nothing::<u64>()).watermarks(Watermarks::monotonic());
+    let mut joined = app(1);
+    let plain = joined.source("two", timeless::<u64>());
+    let both = timed(&mut joined).union("both", plain).key_by(|it| *it);
+    both.window(windows()).count("windows").sink("out", drain());
+    assert_says(&mistakes(joined), &["`windows` gets the records of `two`", ".timed("]);
+    let mut counted = app(1);
+    let counts = timed(&mut counted).key_by(|it| *it).count("counts").key_by(|_| ());
+    counts.window(windows()).count("windows").sink("out", drain());
+    assert_says(&mistakes(counted), &["`windows` gets the records of `counts`"]);
 }
 
 #[test]
