@@ -20,7 +20,7 @@ use crate::compat::{Reason, ReasonKind};
 use crate::control::Address;
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, Rare};
-use crate::id::{Attempt, ExecutorId, TaskId};
+use crate::id::{Attempt, Epoch, ExecutorId, TaskId};
 use crate::message::{Deployment, ErrorKind, Message, TaskDeployment, TaskSnapshot};
 use crate::progress::ProgressMark;
 use crate::request::Level;
@@ -191,9 +191,11 @@ impl<F: Faults> AppMaster<F> {
         let tasks = self.tasks.regions[index].tasks.iter().filter(|it| !is_source || **it == task);
         let last = run.last.as_deref();
         let part = |task: &TaskId| last?.tasks.get(&self.plan.key(*task)?);
+        // The epoch of a savepoint or of the version before does not show that this app can work.
+        let committed = if self.is_untried_version() { Epoch(0) } else { self.committed_by_app() };
         ProgressMark {
             at: now,
-            committed: run.coordinator.committed(),
+            committed,
             visible: run.coordinator.visible(),
             records: Some(tasks.filter_map(part).map(|part| part.records).sum()),
         }

@@ -12,7 +12,8 @@ use super::outcome::Failure;
 use crate::checkpoint::coordinator::CollectedEpoch;
 use crate::fault::Faults;
 use crate::id::{ProcessorId, TaskId};
-use crate::message::{FirstAnswer, RecentQuarantine};
+use crate::message::RecentQuarantine;
+use crate::request::FirstAnswer;
 
 /// Fewer refused records than this say nothing about a version: any version meets bad ones.
 const REFUSED_MIN: u64 = 5;

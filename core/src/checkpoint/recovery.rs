@@ -84,8 +84,8 @@ pub enum RecoveryError {
     },
     /// A source names none of the input that it has read.
     #[error(
-        "the source `{uid}` has read `{earlier}`, and now names other input. If that is a copy, its \
-         records would count twice: give it the earlier path. If the input is new, add \
+        "the source `{uid}` has read `{earlier}`, and now names other input. If that is a copy, \
+         its records would count twice: give it the earlier path. If the input is new, add \
          `--write-again`"
     )]
     MovedInput {

@@ -589,20 +589,7 @@ pub struct RecentQuarantine {
     /// Those that it has refused.
     pub refused: QuarantineCount,
     /// Whether it waits for the first answer of a service.
-    pub service: FirstAnswer,
-}
-
-/// Whether a task has yet to hear from the service that it asks.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum FirstAnswer {
-    /// It has had an answer, or has not asked.
-    #[default]
-    NotAwaited,
-    /// It has asked, and has had no answer since its start.
-    Awaited,
-    /// The same, and so many requests have failed that the service seems to be down. The last one
-    /// has failed with this reason.
-    Missing(String),
+    pub service: crate::request::FirstAnswer,
 }
 
 /// How many records a task has quarantined for one cause.

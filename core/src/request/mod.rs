@@ -14,6 +14,8 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Deref;
 
+use serde::{Deserialize, Serialize};
+
 use crate::id::ExecutorId;
 use crate::limits::REASON_CHARS_MAX;
 pub(crate) use question::answer_now;
@@ -378,6 +380,18 @@ impl fmt::Display for ShellWord<'_> {
             write!(f, "'{}'", word.replace('\'', r"'\''"))
         }
     }
+}
+
+/// Whether a task has yet to hear from the service that it asks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FirstAnswer {
+    /// It has had an answer, or has not asked.
+    #[default]
+    NotAwaited,
+    /// It has asked, and has had no answer since its start.
+    Awaited,
+    /// The same, and the service seems to be down. The last request has failed with this reason.
+    Missing(String),
 }
 
 #[cfg(test)]

@@ -353,8 +353,14 @@ fn a_lone_record_that_the_service_refuses_goes_when_it_has_answered_the_next_one
 
 #[test]
 fn at_the_end_few_records_without_an_answer_are_quarantined_and_many_fail_the_job() {
-    for (records, fails) in [(19, false), (20, true)] {
+    for (has_answered, records, fails) in
+        [(true, 19, false), (true, 20, true), (false, 2, false), (false, 3, true)]
+    {
         let mut rig = without_retries(100);
+        if has_answered {
+            give(&mut rig, &[2]);
+            reply(&mut rig, 0);
+        }
         give(&mut rig, &vec![1; records]);
         rig.end();
         for second in [0, 10, 20] {

@@ -11,7 +11,8 @@ use crate::checkpoint::record::{EpochRecord, Record};
 use crate::control::{Address, FoundEpoch};
 use crate::id::{AppTerm, Epoch, ExecutorId, TaskId};
 use crate::master::duties::TERMS_PER_APP;
-use crate::message::{FirstAnswer, Input, QuarantineCount};
+use crate::message::{Input, QuarantineCount};
+use crate::request::FirstAnswer;
 use crate::time::{Duration, Time, millis, seconds};
 
 /// The plan of an app master of this term. Two executors run its tasks.

@@ -25,9 +25,8 @@ use crate::limits::{
     ASKED_BYTES_BEFORE_BARRIER_MAX, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN,
     SERVICE_SILENT_MAX_AT_END,
 };
-use crate::message::FirstAnswer;
 use crate::metrics::{REQUESTS_BUSY, RESPONSE_TIME, SERVICE_SILENCE};
-use crate::request::{Blob, IoError, IoRequest, Question};
+use crate::request::{Blob, FirstAnswer, IoError, IoRequest, Question};
 use crate::time::{Duration, EventTime, Time};
 
 /// The name of the records in a snapshot.
