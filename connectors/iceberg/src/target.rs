@@ -164,7 +164,7 @@ impl Target {
         let table = session.load(None).await?;
         let last = LastCommit::of(&table, delivered);
         match last.check(&session, &table).await {
-            // Only the owner of a log rolls it back or replaces it. The next delivery tells of that.
+            // Only the owner of a log rolls it back or replaces it. The next delivery warns.
             Err(failure) if failure.is_final() && self.table.key.is_empty() => {
                 return Ok(delivered.stamp);
             }

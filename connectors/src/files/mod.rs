@@ -11,7 +11,7 @@ pub(crate) mod text;
 
 pub use crate::fs::local::set_owner;
 pub use sink::state::{Written, written};
-pub use sink::{FilesSink, FilesWriter, Folder, FoldersSink, FoldersWriter};
+pub use sink::{FilesSink, FilesWriter, Folder, FoldersSink, FoldersWriter, check_unstaged};
 pub use source::connector::FilesSource;
 pub use source::reader::FilesReader;
 #[cfg(any(feature = "csv", feature = "json"))]

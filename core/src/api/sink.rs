@@ -11,8 +11,7 @@ use crate::api::driver::Driver;
 use crate::api::files::Files;
 use crate::api::record::{Meta, Record};
 use crate::id::{Attempt, Epoch, Token};
-use crate::message::FirstAnswer;
-use crate::request::{Blob, IoError, IoRequest, Question};
+use crate::request::{Blob, FirstAnswer, IoError, IoRequest, Question};
 use crate::time::{Time, WallTime};
 
 /// A sink as a job names it. It creates the writers.
@@ -143,8 +142,8 @@ pub trait SinkConnector: Send + Sync + 'static {
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SinkTarget {
-    /// The files whose paths begin like this. Two sinks would choose the same names.
-    Files(String),
+    /// The files with this prefix in this folder. Two sinks would choose the same names.
+    Files { folder: String, prefix: String },
     /// The table or topic at this address. Two runs of a job would both write their output there.
     Server(String),
 }

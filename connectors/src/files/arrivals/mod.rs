@@ -185,6 +185,14 @@ impl Arrivals {
         for file in found.iter().filter(|file| file.len > 0) {
             match known.judge(file, now) {
                 Listed::Same => {}
+                Listed::Replaced if !self.ignores_replaced && self.is_read_in_part(&file.path) => {
+                    return Err(format!(
+                        "`{}` was replaced after the source had read a part of it, whose records \
+                         have counted. Put the other records under a new name, delete this file, \
+                         and start the job again",
+                        file.path.escape_debug()
+                    ));
+                }
                 _ if self.unreadable.contains_key(&file.path) => {
                     let next = self.unreadable.get_mut(&file.path).and_then(|it| it.next.as_mut());
                     next.into_iter().for_each(|next| next.0 = now);
@@ -223,6 +231,12 @@ impl Arrivals {
             self.warnings.push(what);
         }
         Ok(new)
+    }
+
+    /// True if a file waits for another try behind records that were read.
+    fn is_read_in_part(&self, path: &str) -> bool {
+        let next = self.unreadable.get(path).and_then(|it| it.next.as_ref());
+        next.is_some_and(|(_, partition)| partition.position.is_some())
     }
 
     /// When [`Self::poll`] has something to do. `None` if it never will.

@@ -133,6 +133,19 @@ fn an_object_that_cannot_be_read_waits_beside_the_others_until_it_is_corrected()
 }
 
 #[test]
+fn an_object_that_is_replaced_after_a_part_has_counted_stops_the_job() {
+    let text_of = (0..200_000_u64).map(|number| format!("{}\n", number * number));
+    let whole = gzip(text_of.collect::<String>().as_bytes());
+    let mut disk = ModelDisk::new(0);
+    let mut reader = start(&source(["s3://b/in"]).follow(), &[], &mut disk);
+    disk.put("s3://b/in/a.gz", &whole[..whole.len() / 2]);
+    assert!(!more(&mut reader, &mut disk).is_empty());
+    disk.put("s3://b/in/a.gz", whole);
+    let refused = (0..30).find_map(|_| read(&mut reader, &mut disk, 1, text).err());
+    assert!(refused.is_some_and(|it| it.contains("after the source had read a part")));
+}
+
+#[test]
 fn no_change_of_a_table_overtakes_an_object_that_cannot_be_read() {
     let (mut bucket, mut order) = (Bucket::new(), ReadOrder::first(&[]));
     let before = saved(&bucket.reader);

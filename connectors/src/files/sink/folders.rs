@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use gear_core::api::files::NoFiles;
 use gear_core::api::sink::{
-    Answered, ObjectRef, Sink, SinkConnector, SinkContext, SinkTask, Waiting,
+    Answered, ObjectRef, Sink, SinkConnector, SinkContext, SinkTarget, SinkTask, Waiting,
 };
 use gear_core::api::{Files, Record};
 use gear_core::effect::{IoError, IoRequest};
@@ -113,6 +113,10 @@ impl<T: Record, F: Faults> SinkConnector for FoldersSink<T, F> {
 
     fn place(&self) -> Option<String> {
         self.files.place()
+    }
+
+    fn target(&self) -> Option<SinkTarget> {
+        self.files.target()
     }
 
     fn clean_up(&self) {

@@ -40,6 +40,7 @@ mod writer;
 
 pub use escaped::Folder;
 pub use folders::{FoldersSink, FoldersWriter};
+pub use owner::check_unstaged;
 pub use writer::FilesWriter;
 
 /// Writes files that become visible when their epoch commits; made by [`super::sink`] and
@@ -260,8 +261,8 @@ impl<T: Record, F: Faults> SinkConnector for FilesSink<T, F> {
     }
 
     fn target(&self) -> Option<SinkTarget> {
-        let Names { folder, prefix, .. } = &self.names;
-        Some(SinkTarget::Files(format!("{}/{prefix}", folder.trim_start_matches("./"))))
+        let folder = self.names.folder.trim_start_matches("./").to_owned();
+        Some(SinkTarget::Files { folder, prefix: self.names.prefix.clone() })
     }
 
     /// Removes the receipts. If that fails, they only take room.

@@ -1,11 +1,12 @@
 //! Who may write to a folder: a sink does not add its files to the output of another run.
 
-use gear_core::api::Files;
+use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoErrorKind;
 use gear_core::id::Epoch;
 
 use super::state::{Names, SinkState};
 use crate::fs::hidden::is_hidden;
+use crate::fs::{capabilities, receipts};
 
 /// Up to which epoch the files in a sink's folder are its own.
 ///
@@ -75,4 +76,49 @@ pub(crate) fn check(
             until.0
         )
     })
+}
+
+/// Makes sure that no run has left staged files for a sink of a job that has never run. They may
+/// have committed output, which the sink would remove as its own leftovers.
+///
+/// # Errors
+/// Which file that is, and what to do.
+#[doc(hidden)]
+pub fn check_unstaged(folder: &str, prefix: &str, files: &mut dyn Files) -> Result<(), String> {
+    let names = Names { folder: folder.into(), prefix: prefix.into(), suffix: String::new() };
+    if !capabilities(folder).renames {
+        return Ok(());
+    }
+    let staged = names.staged_folder();
+    // The sink removes only what it can list.
+    let found = files.beside_blocking(&format!("{staged}/")).unwrap_or_default();
+    let has_output = |file: &&FileInfo| {
+        file.len > 0
+            && receipts::subject_of(&file.path).is_none()
+            && names.parse_staged(&file.path).is_some()
+    };
+    found.iter().find(has_output).map_or(Ok(()), |FileInfo { path, .. }| {
+        Err(format!(
+            "the folder `{folder}` holds output of another run that is not visible yet, such as \
+             `{path}`: continue that run from its state, or write to another folder. To discard \
+             that output, remove `{staged}`"
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::ModelDisk;
+
+    #[test]
+    fn the_staged_output_of_another_run_keeps_a_new_job_out_of_its_folder() {
+        let mut disk = ModelDisk::new(0);
+        disk.put("out/.staged/other-0-1f-1-0", "of another sink");
+        disk.put("out/.staged/part-0-1f-1-0", "");
+        assert_eq!(check_unstaged("out", "part", &mut disk), Ok(()));
+        disk.put("out/.staged/part-1-1f-1-0", "committed\n");
+        let refusal = check_unstaged("out", "part", &mut disk).unwrap_err();
+        assert!(refusal.contains("`out/.staged/part-1-1f-1-0`"), "{refusal}");
+    }
 }

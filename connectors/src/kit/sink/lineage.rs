@@ -163,8 +163,8 @@ pub(super) fn earlier_rows(job: &str, is_copy: bool) -> String {
 pub(super) fn missed_changes() -> String {
     format!(
         "the job's state does not know this sink, and the table has rows from before. They lack \
-         the changes of the time in which the job did not write to it. For an exact copy, {REPAIR}. \
-         If the sink only has a new name, or these rows are right, add `--write-again`"
+         the changes of the time in which the job did not write to it. For an exact copy, \
+         {REPAIR}. If the sink only has a new name, or these rows are right, add `--write-again`"
     )
 }
 

@@ -9,4 +9,5 @@ mod moment;
 mod numbered;
 mod plan;
 mod power_cut;
+mod replaced;
 pub(crate) mod rotation;

@@ -206,7 +206,7 @@ fn the_position_of_a_quiet_log_is_short() {
     assert!((4 * LINES_MAX..4 * LINES_MAX + 128).contains(&len(saved(&reader))));
     pass(WRITTEN_BACK_WITHIN);
     catch_up(&mut reader, &mut disk);
-    assert!(len(saved(&reader)) < 128);
+    assert!(len(saved(&reader)) < 128 + 4 * 8, "it has the marks of eight lines");
 }
 
 proptest! {

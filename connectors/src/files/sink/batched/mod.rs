@@ -26,7 +26,6 @@ use super::state::{Names, SinkState};
 use super::{FilesSink, FilesWriter};
 use crate::faults::Faults;
 use crate::format::Format;
-use crate::fs::capabilities;
 use crate::kit::sink::batches::{BatchSettings, OpenBatches};
 use crate::kit::sink::state::SinkState as BatchSinkState;
 use blocks::BlockStaging;
@@ -244,11 +243,6 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         let is_divided = layout.is_divided;
         let states = pending.iter().filter_map(|pending| state_of(&pending.bytes));
         let states: Vec<SinkState> = states.map(|(state, _)| state).collect();
-        // To list a lake can take minutes, which a restart should not wait for.
-        let is_own = states.iter().any(|state| state.names.shares_files_with(&self.names));
-        if is_own && !capabilities(&self.names.folder).renames {
-            return Ok(true);
-        }
         self.check_folder(&states, restored, is_divided, files)
     }
 }

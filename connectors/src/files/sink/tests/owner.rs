@@ -162,6 +162,21 @@ fn in_the_same_folder_it_goes_on_exactly_where_the_other_app_ended() {
     }
 }
 
+#[test]
+fn a_job_with_state_finds_later_output_in_its_bucket() {
+    let (app, name) = ("app".to_owned(), "out".to_owned());
+    let task = SinkTask { app, name, index: 0, parallelism: 1, attempt: Attempt(1) };
+    let writer = || lines_sink::<u64>("s3://b/out").sink(&task);
+    let mut cx = SinkContext { now: Time::ZERO, wall: WallTime(0), io: &mut IoQueue::default() };
+    let bytes = writer().prepare(Epoch(5), false, &mut cx).unwrap();
+    let (saved, mut disk) = ([Pending { index: 0, bytes, objects: Vec::new() }], ModelDisk::new(1));
+    disk.put("s3://b/out/part-00000-000005-00000000000000aa-1", "1\n");
+    assert_eq!(writer().check(&saved, Epoch(5), &mut disk), Ok(true));
+    disk.put("s3://b/out/part-00000-000006-00000000000000aa-2", "2\n");
+    let refused = writer().check(&saved, Epoch(5), &mut disk).unwrap_err();
+    assert!(refused.contains("later epoch than 5"), "{refused}");
+}
+
 /// Two runs one after the other, the second without the state of the first.
 fn two_runs<F: Faults>() -> Result<Vec<u64>, String> {
     let mut disk = ModelDisk::new(1);

@@ -64,8 +64,8 @@ impl OutputNote {
 /// Why an app must not start from a savepoint of this epoch.
 pub(super) fn later_output(topic: &str, epoch: u64) -> String {
     format!(
-        "the job starts from a savepoint of epoch {epoch}, and the topic `{topic}` has later output \
-         of the job, which consumers would get a second time. Continue from its newest state, or \
-         write to a new topic. If consumers can take that, add `--write-again`"
+        "the job starts from a savepoint of epoch {epoch}, and the topic `{topic}` has later \
+         output of the job, which consumers would get a second time. Continue from its newest \
+         state, or write to a new topic. If consumers can take that, add `--write-again`"
     )
 }
