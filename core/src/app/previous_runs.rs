@@ -21,6 +21,8 @@ use crate::time::WallTime;
 pub struct EarlierRuns {
     /// The job to which the log belongs.
     pub identity: Option<Identity>,
+    /// True if an epoch may have committed.
+    pub has_state: bool,
     finished: Option<FinishedRun>,
     /// The sources that had read records when a run ended without having finished.
     interrupted: BTreeSet<String>,
@@ -78,6 +80,7 @@ impl EarlierRuns {
         let identity = last.map(Record::identity).cloned();
         let mut history = settle(records);
         let last = history.epochs.pop();
+        let has_state = last.is_some() || !history.damaged.is_empty();
         let tasks = last.iter().filter(|(_, it)| !it.finished).flat_map(|(_, it)| &it.tasks);
         let has_read = tasks.filter(|(_, task)| task.records > 0 && !task.finished);
         let interrupted = has_read.map(|(key, _)| key.uid.clone()).collect();
@@ -88,7 +91,7 @@ impl EarlierRuns {
         });
         let is_fence = |number| matches!(records.get(&number), Some(Ok(Record::Fence(_))));
         let idle = records.keys().copied().filter(|it| is_fence(*it) && is_fence(it.next()));
-        Self { identity, finished, interrupted, idle_fences: idle.collect() }
+        Self { identity, has_state, finished, interrupted, idle_fences: idle.collect() }
     }
 
     /// Deletes the fences of runs that have written nothing else, except the last one. Such a run

@@ -69,6 +69,7 @@ fn late_events_survive_crashes_by_hand() {
             job.advance(seconds(1));
         }
         assert!(job.is_finished());
+        assert!(job.quarantined().iter().any(|it| it.operator == "last-minute"), "some are late");
         let names: Vec<String> = job.disk().names().map(str::to_owned).collect();
         let mut read = |folder: &str| {
             let mut lines = Vec::new();

@@ -31,6 +31,27 @@ fn windows(
 }
 
 #[test]
+#[should_panic = "`counts` has quarantined a late record"]
+fn a_test_fails_if_its_job_has_quarantined_a_late_record() {
+    let input = Input::<u64>::new();
+    let pushed = input.clone();
+    let mut job = Harness::new(move |app| {
+        app.source("in", testing::input(&pushed))
+            .watermarks(pushed.watermarks())
+            .key_by(|key| *key)
+            .window(Tumbling::of(seconds(10)))
+            .count("counts")
+            .sink("out", blackhole::sink());
+        Ok(())
+    })
+    .unwrap();
+    input.watermark(at(20));
+    job.run();
+    input.push(1, at(3));
+    job.run();
+}
+
+#[test]
 fn windows_fire_at_their_watermark_and_late_records_go_aside() {
     let (input, output, late) = (Input::new(), Output::new(), Output::new());
     let mut job = Harness::new(windows(&input, &output, &late)).unwrap();

@@ -64,6 +64,26 @@ fn other_arguments_are_refused_on_the_same_state() {
 }
 
 #[test]
+fn other_arguments_are_taken_if_no_epoch_has_committed() {
+    let (room, expected) = room_with_text(1_000);
+    let _ = room.run(&["typo.txt"]).refused(&["typo.txt"]);
+    room.write("damaged.gz", b"\x1f\x8b\x08 is how gzip begins");
+    let _ = room.run(&["damaged.gz"]).refused(&["damaged.gz"]);
+    assert!(room.last_record("word-count") > 0, "the run has begun a log");
+    let _ = room.run(&["text.txt"]).ok();
+    assert_eq!(room.table("out"), expected.words);
+}
+
+#[test]
+fn a_job_without_state_leaves_the_staged_output_of_another_run_alone() {
+    let (room, _) = room_with_text(1_000);
+    let staged = "out/.staged/part-0-1f-1-0";
+    room.write(staged, "committed\t1\n");
+    let _ = room.run(&["text.txt"]).refused(&["not visible yet", staged]);
+    assert!(room.path(staged).exists());
+}
+
+#[test]
 fn a_second_process_is_refused_by_the_number_of_the_first() {
     let room = Room::new(HOSTILE);
     let mut first = room.start(&["--case", "endless"]);

@@ -156,6 +156,8 @@ fn totals_are_those_of_the_newest_rows_in_any_order_and_after_crashes() {
         }
         shop.tables.iter().for_each(Input::end);
         shop.job.run();
+        // Some changes come behind the watermark.
+        shop.job.late("joined");
 
         let [orders, customers] = newest;
         let mut expected = BTreeMap::<u64, u64>::new();

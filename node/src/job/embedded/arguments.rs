@@ -105,6 +105,11 @@ impl Arguments {
         }
     }
 
+    /// True if this job has been started with other options.
+    pub(super) fn differ(&self, found: &Identity, app: &str) -> bool {
+        found.app == app && !found.same_job(&self.identity(app))
+    }
+
     /// What the job's program names as an option that may vary, although there is no such option.
     pub(crate) const fn unknown_option(&self) -> Option<VaryingOption> {
         self.unknown

@@ -125,7 +125,7 @@ pub enum RunError {
     /// The job had finished, and its input has changed since then.
     #[error(
         "the job has finished in an earlier run, and its input has changed since then: {0}. To \
-         read all input again, add `--fresh`: this replaces the output of the earlier run. To keep \
+         read all input again, add `--fresh`: this replaces the files of the earlier run. To keep \
          that output, choose another state folder with `--state` or another URL with \
          `--checkpoints`, and another folder for the output"
     )]
@@ -141,8 +141,8 @@ pub enum RunError {
     /// The job had finished, and this is another program than the one that finished it.
     #[error(
         "the job has finished in an earlier run, and its program has changed since then, so the \
-         output is that of the earlier program. To run this one, add `--fresh`: this replaces that \
-         output"
+         output is that of the earlier program. To run this one, add `--fresh`: this replaces its \
+         files"
     )]
     ProgramChanged,
     /// An earlier run has read a part of the pipe of this source.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use gear_core::effect::{Effect, Notice, Place};
+use gear_core::effect::{Effect, Level, Notice, Place};
 use gear_core::executor::Executor;
 use gear_core::flow::chain::push::Pause;
 use gear_core::flow::outputs::dead_letters::DeadLetters;
@@ -20,6 +20,7 @@ use super::store::Request;
 use super::{Inbox, ThreadChannels};
 use crate::runtime::drivers::clock;
 use crate::runtime::drivers::guard::TimedGuard;
+use crate::runtime::print;
 
 /// How long an idle thread polls for messages before it sleeps: about as long as falling asleep and
 /// waking up take.
@@ -222,7 +223,13 @@ fn perform(
                 // This cannot fail, because the threads run until the process ends.
                 let _ = channels.io.send(task, request, Box::new(answer));
             }
-            Effect::Notice(Notice { level, text }) => super::notice(level, &text),
+            Effect::Notice(Notice { level, text }) => {
+                // The warnings of tasks can quote records.
+                if level != Level::Info {
+                    print::make_private(rustix::stdio::stderr());
+                }
+                super::notice(level, &text);
+            }
         }
     }
 }

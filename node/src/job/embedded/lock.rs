@@ -1,7 +1,8 @@
-//! The lock of a state folder, which only one process can use at a time.
+//! The locks of a state folder and of a job's targets, which only one process can use at a time.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read as _, Seek as _, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -11,8 +12,10 @@ use rustix::io::Errno;
 use rustix::process::{Pid, getpid, test_kill_process};
 
 use gear_connectors::internal::durable;
+use gear_core::dsl::Job;
 
 use super::{RunError, STATE_PARTS};
+use crate::job::targets;
 use crate::runtime::drivers::store::CACHE_NAME;
 
 /// How long to wait for the lock: a process that is about to end may still hold it.
@@ -134,8 +137,34 @@ fn inherit(file: Weak<File>, is_ours: Arc<AtomicBool>) -> std::io::Result<()> {
     std::thread::Builder::new().name("gear-lock".into()).spawn(wait).map(drop)
 }
 
-/// Locks a file, and waits a little for a process that is about to end.
-pub(crate) fn patiently(file: &File) -> Result<(), TryLockError> {
+/// Keeps other processes of this user from running the job with the same targets, until
+/// the files are closed. A machine without a folder for temporary files runs the job all the same.
+pub(super) fn lock_targets(job: &Job) -> Result<Vec<File>, RunError> {
+    let mut locks = Vec::new();
+    for target in targets::on_servers(job) {
+        let Ok(file) = open_target_lock(&job.graph.name, &target) else { continue };
+        if let Err(TryLockError::WouldBlock) = patiently(&file) {
+            return Err(RunError::TargetInUse(target));
+        }
+        locks.push(file);
+    }
+    Ok(locks)
+}
+
+fn open_target_lock(job: &str, target: &str) -> std::io::Result<File> {
+    let user = rustix::process::geteuid().as_raw();
+    let folder = std::env::temp_dir().join(format!("gear-{user}"));
+    // Another user could have made the folder, or a link of its name.
+    let is_ours = std::fs::symlink_metadata(&folder).ok().is_none_or(|it| it.uid() == user);
+    if !is_ours || !durable::create_private_folder(&folder, |_| false)? {
+        return Err(std::io::ErrorKind::PermissionDenied.into());
+    }
+    let name =
+        format!("target-{:016x}", xxhash_rust::xxh3::xxh3_64(format!("{job} {target}").as_bytes()));
+    File::options().create(true).truncate(false).write(true).open(folder.join(name))
+}
+
+fn patiently(file: &File) -> Result<(), TryLockError> {
     let until = Instant::now() + LOCK_WAIT;
     loop {
         match file.try_lock() {
@@ -158,5 +187,30 @@ mod tests {
         assert_eq!(with_place(String::new()), "");
         let shown = with_place(i32::MAX.to_string());
         assert_eq!(shown, format!("{} in another container or on another machine", i32::MAX));
+    }
+
+    #[cfg(feature = "kafka")]
+    #[test]
+    fn a_job_runs_only_once_with_a_topic() {
+        use gear_core::dsl::Settings;
+
+        use crate::job::command::{NoOptions, build};
+        use crate::prelude::*;
+
+        let to = |topic: &'static str| {
+            let brokers = format!("process-{}.invalid", std::process::id());
+            let described =
+                build("targets", NoOptions {}, Settings::default(), move |app: &mut App| {
+                    app.source("in", files::source(["in"]))
+                        .map("pair", |line| (line.to_owned(), line.to_owned()))
+                        .sink("out", kafka::sink::<(String, String)>(brokers.as_str(), topic));
+                    Ok(())
+                });
+            lock_targets(&described.expect("it is a job"))
+        };
+        let first = to("one").expect("it is the first");
+        assert!(matches!(to("one"), Err(RunError::TargetInUse(_))) && to("two").is_ok());
+        drop(first);
+        assert!(to("one").is_ok());
     }
 }

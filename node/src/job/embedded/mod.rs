@@ -26,6 +26,7 @@ use std::time::{Duration, Instant};
 use gear_connectors::driver::Registry;
 use gear_connectors::schemes::AnyFiles;
 use gear_core::api::files::Files;
+use gear_core::api::sink::SinkTarget;
 use gear_core::app::{
     AppPlan, Failure, Guarantee, NextRun, Outcome, Placement, SourceError, plan_job,
 };
@@ -51,7 +52,6 @@ pub(crate) use arguments::{Arguments, VaryingOption};
 use dashboard::Dashboard;
 use earlier::Earlier;
 pub use error::RunError;
-pub(super) use lock::patiently;
 use mailbox::Mailbox;
 pub(crate) use master::{TICK, warn_of_slow_call};
 pub(crate) use signals::stop_on_interrupt;
@@ -134,7 +134,7 @@ pub(crate) fn run_with(
         sweep(&folder);
     }
     let writes_again = options.write_again || options.fall_back;
-    let _targets = (is_alone && !writes_again).then(|| super::targets::lock(job)).transpose()?;
+    let _targets = (is_alone && !writes_again).then(|| lock::lock_targets(job)).transpose()?;
     check_guarantee(job, options)?;
     if let Some(target) = &options.quarantine {
         crate::runtime::quarantine::check(target).map_err(RunError::Quarantine)?;
@@ -157,7 +157,15 @@ pub(crate) fn run_with(
     if is_alone {
         earlier.delete_idle_fences(objects.as_ref());
     }
+    if earlier.runs.identity.is_none() && options.checkpoints.is_some() {
+        check_new_output(job, &mut files, None)?;
+    }
     let identity = match earlier.runs.identity.take() {
+        // A run that has failed before its first epoch may have had a mistake in its options.
+        Some(found) if is_alone && !earlier.runs.has_state && arguments.differ(&found, name) => {
+            start_over(&arguments.identity(name), incarnation())?;
+            arguments.identity(name)
+        }
         Some(found) => {
             let store = options.checkpoints.as_ref();
             let store = store.map(|url| format!("{}/jobs/{name}", url.trim_end_matches('/')));
@@ -431,6 +439,10 @@ pub(crate) fn check_new_output(
                 return Ok(());
             }
             std::thread::sleep(OUTPUT_POLL);
+        }
+        if let Some(SinkTarget::Files { folder, prefix }) = sink.connector.target() {
+            let checked = gear_connectors::files::check_unstaged(&folder, &prefix, files);
+            checked.map_err(|reason| failed(&sink.name, reason))?;
         }
     }
     Ok(())

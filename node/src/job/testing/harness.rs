@@ -50,7 +50,7 @@ const EXECUTOR: ExecutorId = ExecutorId(0);
 ///
 /// If the job has refused a record, the harness panics when it is dropped, unless the test has
 /// chosen `BadRecord::Keep` with [`Setup::on_bad_record`], or got records from
-/// [`Self::quarantined`]. The same holds for a late record that is quarantined; for those it is also
+/// [`Self::quarantined`]. The same holds for a late record that is quarantined; for those it is
 /// enough to ask [`Self::late`].
 ///
 /// If a source always has another record at once, such as a `generate::source()` that is unbounded,
@@ -101,8 +101,10 @@ impl Drop for Harness {
                  epoch, or add .on_bad_record(BadRecord::Keep)"
             );
         }
-        if let Some(late) = self.refused.first_late().filter(|_| !is_told && !self.has_counted_late)
-        {
+        // A capture has the late records of production, and a job that fails has said why.
+        let has_failed = matches!(self.master.outcome(), Some(Outcome::Failed(_)));
+        let expects_late = is_told || self.has_counted_late || self.from.is_some() || has_failed;
+        if let Some(late) = self.refused.first_late().filter(|_| !expects_late) {
             panic!(
                 "{late}\n  if the test expects late records, look at `late(name)`, or add \
                  .on_bad_record(BadRecord::Keep)"

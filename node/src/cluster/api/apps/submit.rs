@@ -469,12 +469,12 @@ mod tests {
         };
         let run = |binary| {
             let running = &mut double.apps.lock().expect("not poisoned")[0].spec;
-            (running.binary, running.arguments) = (binary, Vec::new());
+            (running.binary, running.arguments) = (binary, vec!["--live".into()]);
         };
         run(vec![1; 32]);
-        assert_eq!(ask(&[]).await, "");
+        assert_eq!(ask(&["--live".into()]).await, "");
         run(digest.to_bytes());
-        assert!(ask(&[]).await.contains("writes to the table too"));
+        assert!(ask(&["--live".into()]).await.contains("writes to the table too"));
         assert_eq!(ask(&["--write-again".into()]).await, "");
     }
 

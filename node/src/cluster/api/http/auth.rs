@@ -27,7 +27,8 @@ pub(crate) async fn authenticate(
     if principal.is_none() && token.is_some() {
         return Err(Problem::new(
             Code::NoToken,
-            "this node does not know the token: it was revoked, or it belongs to another cluster",
+            "this node does not know the token: it was revoked, it belongs to another cluster, or \
+             the file of tokens was not copied to this node",
         ));
     }
     if let Some(principal) = principal {
