@@ -46,6 +46,9 @@ fn an_app_makes_room_without_a_roll_back_unless_it_is_held() {
     assert!(has(1)(&mut cluster));
     let incidents = rest::get(cluster.serves(0), "/api/v1/incidents?app=1").expect("it answers");
     let all = incidents["incidents"].as_array().expect("it is a list");
+    // The newest come first. On a busy machine, an executor can be replaced while the app starts.
+    let held = all.iter().position(|it| it["text"] == "`backfill` is held at its size");
+    let all = &all[..held.expect("the hold is listed")];
     let exits: Vec<_> = all.iter().filter(|it| it["kind"] == "exit").collect();
     assert!(exits.len() >= 3 && exits.iter().all(|it| it["planned"] == true), "{all:#?}");
     assert!(all.iter().all(|it| it["kind"] != "roll_back"), "{all:#?}");
