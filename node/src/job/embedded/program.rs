@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::Read as _;
+use std::time::Duration;
 
 use gear_core::effect::{StoreReply, StoreRequest};
 use object_store::ObjectStore;
@@ -15,6 +16,9 @@ use crate::runtime::drivers::store::{local_runtime, perform};
 pub(super) const OBJECT: &str = "program";
 /// How much of the program is hashed at a time: it stays in the processor's cache.
 const PIECE_BYTES: usize = 128 * 1_024;
+/// A store can refuse a request for a moment, which must not fail a job that has finished.
+const NOTE_TRIES: u32 = 5;
+const NOTE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The hash of this program; none if it cannot read its own file.
 fn own_hash() -> Option<Vec<u8>> {
@@ -43,7 +47,14 @@ pub(super) fn forget(store: &dyn ObjectStore) -> Result<(), RunError> {
 /// This program has finished the job.
 pub(super) fn note(store: &dyn ObjectStore) -> Result<(), RunError> {
     let Some(hash) = own_hash() else { return Ok(()) };
-    ask(store, StoreRequest::Put { name: OBJECT.into(), bytes: hash.into() }).map(drop)
+    let put = || ask(store, StoreRequest::Put { name: OBJECT.into(), bytes: hash.clone().into() });
+    for _ in 1..NOTE_TRIES {
+        if put().is_ok() {
+            return Ok(());
+        }
+        std::thread::sleep(NOTE_PAUSE);
+    }
+    put().map(drop)
 }
 
 /// Fails if another program is known to have finished the job.
