@@ -298,7 +298,7 @@ fn a_position_or_a_table_that_is_gone_stops_the_job() {
         ("SELECT pg_drop_replication_slot('gone')".into(), "the slot is gone"),
     ] {
         shop.sql(&update);
-        shop.catch_up(&["--fresh", "--replace-rows"]);
+        shop.catch_up(&["--fresh", "--write-again"]);
         while shop.sql(free) != "0" {}
         shop.sql(&statements);
         let _ = shop.start(&[]).wait().refused(&[says, "--fresh"]);
@@ -309,7 +309,7 @@ fn a_position_or_a_table_that_is_gone_stops_the_job() {
         (again(TABLE), "was dropped"),
     ] {
         shop.sql(&update);
-        let mut job = shop.start(&["--fresh", "--replace-rows"]);
+        let mut job = shop.start(&["--fresh", "--write-again"]);
         shop.await_copy(&mut job);
         shop.sql(&statements);
         let _ = job.wait().refused(&[says]);
