@@ -286,7 +286,9 @@ fn after_an_interrupt_the_user_says_whether_a_pipe_begins_again_or_goes_on() {
             (room.start_command(command), writer)
         };
         let (mut job, _open) = start(&[]);
-        let has_state = || !room.files("gear-state").keys().all(|it| !it.contains("state/"));
+        // The job renames and removes its files at any moment, so they are not read.
+        let states = room.path("gear-state/word-count/state");
+        let has_state = || fs::read_dir(&states).is_ok_and(|mut it| it.next().is_some());
         assert!(job.wait_until(has_state), "{}", job.err());
         job.interrupt();
         let _ = job.wait();
