@@ -303,7 +303,9 @@ impl<T: Record, O: Record> Stream<O, AskOperator<T, O>> {
     /// tenth of a second, and each later one is twice as long, up to ten seconds. While the service
     /// answers nothing at all, these tries do not count, unless the job reads the
     /// [`Self::dead_letters`]. Without these, a record also gets up to four further tries if others
-    /// wait and fail too, as in front of an overloaded service.
+    /// wait and fail too, as in front of an overloaded service. If the service has lately answered
+    /// records that it had refused while it answered others, it fails at random. A record then gets
+    /// 16 further tries for each such failure of the longest run, for at most five minutes.
     #[must_use]
     pub fn retries(mut self, retries: u32) -> Self {
         self.flow.ask.retries = retries;

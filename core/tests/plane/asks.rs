@@ -18,7 +18,7 @@ async fn double(number: u64) -> Result<u64, String> {
     if number == 13 { Err("it is thirteen".to_owned()) } else { Ok(number * 2) }
 }
 
-fn in_order() -> Plane {
+pub(crate) fn in_order() -> Plane {
     Plane::of(true, |numbers: Stream<u64>| numbers.ask("a", double).sink("out", drain()))
 }
 
@@ -29,7 +29,7 @@ fn unordered() -> Plane {
 }
 
 /// Gives these numbers to the task, each with itself as its event time.
-fn give(rig: &mut Rig, numbers: &[u64]) {
+pub(crate) fn give(rig: &mut Rig, numbers: &[u64]) {
     let records: Vec<_> = numbers.iter().map(|number| (*number as i64, *number)).collect();
     rig.batch(0, &records);
     rig.settle();
@@ -43,7 +43,7 @@ fn question(rig: &Rig, place: usize) -> Question {
 }
 
 /// The numbers about which the service is being asked.
-fn asked(rig: &Rig) -> Vec<u64> {
+pub(crate) fn asked(rig: &Rig) -> Vec<u64> {
     let number = |place| {
         let content = question(rig, place).content;
         u64::from_le_bytes(content[..].try_into().expect("a number was asked about"))
@@ -52,7 +52,7 @@ fn asked(rig: &Rig) -> Vec<u64> {
 }
 
 /// The service answers the request at this place.
-fn reply(rig: &mut Rig, place: usize) {
+pub(crate) fn reply(rig: &mut Rig, place: usize) {
     let answer = question(rig, place).answer_now();
     let request = rig.asked.remove(place);
     rig.asked.insert(0, request);
@@ -67,7 +67,7 @@ fn fail(rig: &mut Rig) {
 }
 
 /// The same for this number of requests, the oldest first.
-fn fail_first(count: usize, rig: &mut Rig) {
+pub(crate) fn fail_first(count: usize, rig: &mut Rig) {
     for _ in 0..count {
         let error = question(rig, 0).failed("connection refused".to_owned());
         rig.answer(Err(error));
@@ -75,19 +75,19 @@ fn fail_first(count: usize, rig: &mut Rig) {
     }
 }
 
-fn wait(rig: &mut Rig, span: Duration) {
+pub(crate) fn wait(rig: &mut Rig, span: Duration) {
     rig.now = rig.now + span;
     rig.settle();
 }
 
 /// How many records were quarantined up to this epoch.
-fn refused(rig: &mut Rig, epoch: u64) -> usize {
+pub(crate) fn refused(rig: &mut Rig, epoch: u64) -> usize {
     rig.barrier(0, epoch, None);
     rig.settle();
     rig.all_quarantined().len()
 }
 
-fn numbers(rig: &mut Rig) -> Vec<u64> {
+pub(crate) fn numbers(rig: &mut Rig) -> Vec<u64> {
     rig.records::<u64>(0).into_iter().map(|(_, number)| number).collect()
 }
 

@@ -15,6 +15,7 @@ mod dead_letters;
 mod early;
 mod expiring;
 mod far_records;
+mod flaky_service;
 mod foreign;
 mod graphs;
 mod joins;

@@ -4,6 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
+use super::flakiness::FailureRun;
 use crate::api::conversion::{Conversion, StoredType};
 use crate::api::record::{Malformed, Record};
 use crate::api::state::State;
@@ -80,6 +81,7 @@ pub(super) struct ExtraTries {
     pub(super) gave_way: Option<u64>,
     /// Its tries because the service was overloaded.
     in_overload: u8,
+    pub(super) failures: FailureRun,
 }
 
 impl ExtraTries {

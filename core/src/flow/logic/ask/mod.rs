@@ -4,6 +4,7 @@
 //! the records without an answer, and after a restore it asks again. So a service is asked at least
 //! once about each record, and each record continues once.
 
+mod flakiness;
 mod flow_control;
 mod held;
 mod remembered;

@@ -10,6 +10,7 @@ use core::marker::PhantomData;
 use core::ops::Range;
 
 use super::AskConfig;
+use super::flakiness::ServiceFlakiness;
 use super::flow_control::FlowControl;
 use super::held::{AskedRecord, ExtraTries, HeldRecord};
 use super::remembered::AnswerCache;
@@ -105,6 +106,7 @@ pub(super) struct AskRequests<T: Record> {
     /// How many requests the service has answered.
     answers: u64,
     flow: FlowControl,
+    flakiness: ServiceFlakiness,
     /// How many have failed since the last answer.
     failed_in_a_row: u32,
     /// The last two records whose requests have failed, the latest first, and when.
@@ -145,6 +147,7 @@ impl<T: Record> AskRequests<T> {
             floors: BTreeSet::new(),
             remembered: AnswerCache::new(ask.remembered),
             flow: FlowControl::new(ask.at_once, ask.timeout),
+            flakiness: ServiceFlakiness::default(),
             ask,
             bytes: 0,
             clock: EventTime::MIN,
@@ -366,6 +369,9 @@ impl<T: Record> AskRequests<T> {
                     // Output and watermarks wait for the oldest records.
                     self.waiting.make_contiguous().sort_unstable();
                 }
+                if let Some(held) = self.held.get(&open.number) {
+                    self.flakiness.on_answer(&held.extra.failures, now);
+                }
                 self.answers += 1;
                 (self.failed_in_a_row, io.first_answer) = (0, FirstAnswer::NotAwaited);
                 self.remembered.add(&open.request.content, &answer, now);
@@ -392,6 +398,9 @@ impl<T: Record> AskRequests<T> {
         if !self.waits_for_service(&open, &reason, now, io)? {
             if self.gives_way(open.number) || self.tries_in_overload(open.number, now) {
                 self.queue_again(open.number);
+            } else if self.may_be_unlucky(open.number, now) {
+                let at = now + pause(open.request.failures);
+                return Ok(self.repeat(token, open, 0, at));
             } else {
                 self.flow.on_result(now.since(open.asked_at));
                 self.finish(open.number, Err(reason));
@@ -458,6 +467,13 @@ impl<T: Record> AskRequests<T> {
             && self.held.get_mut(&number).is_some_and(|it| it.extra.try_in_overload(self.answers))
     }
 
+    /// True if a record whose tries are used up begins again, because the service fails at random.
+    fn may_be_unlucky(&mut self, number: u64, now: Time) -> bool {
+        let retries = self.ask.retries;
+        let held = self.held.get_mut(&number).filter(|_| retries > 0 && self.is_patient);
+        held.is_some_and(|it| self.flakiness.excuses(&mut it.extra.failures, retries, now))
+    }
+
     /// True if a record whose tries are used up is not to blame, because the service has answered
     /// nothing since the first of them failed, or only after the last one had begun.
     fn waits_for_service(
@@ -502,6 +518,9 @@ impl<T: Record> AskRequests<T> {
         if let Some(other) = self.last_failed[0].replace((number, now)).filter(|it| it.0 != number)
         {
             self.last_failed[1] = Some(other);
+        }
+        if let Some(held) = self.held.get_mut(&number) {
+            held.extra.failures.add(self.answers, now);
         }
         if self.failed_in_a_row == 0 {
             self.failing_since = now;
