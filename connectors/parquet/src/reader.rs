@@ -400,6 +400,10 @@ impl<T: Decodable> Source for ParquetReader<T> {
         self.arrivals().is_none_or(Arrivals::is_caught_up)
     }
 
+    fn unreadable_input(&self) -> Option<String> {
+        self.arrivals()?.unreadable_input()
+    }
+
     fn figures(&self) -> Vec<ConnectorFigure> {
         self.arrivals().map(Arrivals::figures).unwrap_or_default()
     }

@@ -152,6 +152,17 @@ pub enum Failure {
         /// Why a request has failed.
         reason: String,
     },
+    /// A source of a new version has found files, and can read none of them.
+    #[error(
+        "`{uid}` can read none of the first files of this version: {reason}. Correct the job. If \
+         the files are to blame, correct or remove them, and repeat the update"
+    )]
+    UnreadableOnProbation {
+        /// The source.
+        uid: String,
+        /// Why it cannot read one of them.
+        reason: String,
+    },
     /// The input has ended, and the quarantine has records that the job has refused.
     #[error(
         "the job has written all its output, but its results lack records that it has refused, \

@@ -2,7 +2,8 @@
 //!
 //! Until then it is on *probation*: if it fails, the masters return to the version before. And it
 //! fails in place of the commit of an epoch in which it has refused most records, so the version
-//! before gets these records. It also fails if its service answers none of its first requests.
+//! before gets these records. It also fails if its service answers none of its first requests, or
+//! if a source can read none of its new files.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -35,6 +36,8 @@ struct VersionCounts {
     first: Option<String>,
     /// What each task has last said about the service that it asks.
     services: BTreeMap<u32, FirstAnswer>,
+    /// Why a source cannot read a file.
+    unreadable: Option<String>,
 }
 
 impl VersionCounts {
@@ -85,6 +88,7 @@ impl<F: Faults> AppMaster<F> {
             counts.refused += new.refused.count;
             counts.first = counts.first.take().or_else(|| new.refused.first.clone());
             counts.services.insert(task.index, new.service.clone());
+            counts.unreadable = counts.unreadable.take().or_else(|| new.unreadable.clone());
         }
     }
 
@@ -106,6 +110,10 @@ impl<F: Faults> AppMaster<F> {
         let mut asking = counts.iter();
         if let Some((id, reason)) = asking.find_map(|(id, it)| Some((*id, it.missing_service()?))) {
             return Err(Failure::UnansweredOnProbation { uid: uid(id), reason: reason.clone() });
+        }
+        let mut idle = counts.iter().filter(|(_, it)| it.input == 0);
+        if let Some((id, reason)) = idle.find_map(|(id, it)| Some((*id, it.unreadable.clone()?))) {
+            return Err(Failure::UnreadableOnProbation { uid: uid(id), reason });
         }
         let is_open = counts.values().any(VersionCounts::awaits_service);
         let doubted = counts.iter().filter(|(_, it)| it.is_mostly_refused());

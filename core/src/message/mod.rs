@@ -590,6 +590,8 @@ pub struct RecentQuarantine {
     pub refused: QuarantineCount,
     /// Whether it waits for the first answer of a service.
     pub service: crate::request::FirstAnswer,
+    /// Why it cannot read a file that it has found.
+    pub unreadable: Option<String>,
 }
 
 /// How many records a task has quarantined for one cause.

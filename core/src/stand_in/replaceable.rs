@@ -65,6 +65,7 @@ impl<R: Source> Source for SourceOrStandIn<R, AnyReader> {
         fn taken_number() -> Option<u32>;
         fn keyed_state() -> Option<&dyn Any>;
         fn bytes_read() -> u64;
+        fn unreadable_input() -> Option<String>;
         fn figures() -> Vec<ConnectorFigure>;
     });
 

@@ -53,6 +53,8 @@ struct Unreadable {
     pause: Duration,
     /// When it is tried again, and from where; `None` during a try.
     next: Option<(Time, Partition)>,
+    /// Why, unless the task has started with the file: an earlier version may have failed at it.
+    reason: Option<String>,
 }
 
 /// Tells the reader of one task which files to read next.
@@ -70,6 +72,8 @@ pub struct Arrivals {
     pub keeps_order: bool,
     ignores_replaced: bool,
     lister: Lister,
+    /// A listing has had new files, so the task is through with those of its start.
+    has_found_files: bool,
     /// The paths of the files that the reader has.
     open: BTreeSet<String>,
     unreadable: BTreeMap<String, Unreadable>,
@@ -141,6 +145,7 @@ impl Arrivals {
             self.waits_for_state = synced.is_pending();
             if self.open.is_empty() && synced.is_ready() {
                 new = self.list(&mut known, cx)?;
+                self.has_found_files |= !new.is_empty();
             }
             self.known = Some(known);
         }
@@ -282,8 +287,11 @@ impl Arrivals {
             return Err(reason.to_owned());
         }
         self.open.remove(&path);
-        let pause = self.unreadable.get(&path).map_or(RETRY_MIN, |it| RETRY_MAX.min(2 * it.pause));
-        let unreadable = Unreadable { pause, next: Some((cx.now + pause, partition)) };
+        let before = self.unreadable.get(&path);
+        let pause = before.map_or(RETRY_MIN, |it| RETRY_MAX.min(2 * it.pause));
+        let is_new = before.map_or(self.has_found_files, |it| it.reason.is_some());
+        let next = Some((cx.now + pause, partition));
+        let unreadable = Unreadable { pause, next, reason: is_new.then(|| reason.to_owned()) };
         if self.unreadable.insert(path, unreadable).is_none() {
             self.warnings.push(format!(
                 "{reason}. The source reads the other files, and retries this one while it exists"
@@ -338,6 +346,12 @@ impl Arrivals {
     /// For `Source::notice`.
     pub fn notice(&mut self) -> Option<String> {
         self.warnings.pop()
+    }
+
+    /// For `Source::unreadable_input`.
+    #[must_use]
+    pub fn unreadable_input(&self) -> Option<String> {
+        self.unreadable.values().find_map(|it| it.reason.clone())
     }
 
     /// For `Source::figures`.

@@ -121,8 +121,10 @@ fn an_object_that_cannot_be_read_waits_beside_the_others_until_it_is_corrected()
     pass(RETRY_MAX);
     bucket.put("d", "4");
     bucket.expect("4", &[]);
+    assert!(bucket.reader.unreadable_input().is_some_and(|it| it.contains("a.gz")));
     bucket.restart();
     bucket.expect("", &["a.gz", "b.zip"]);
+    assert_eq!(bucket.reader.unreadable_input(), None, "a new version is not to blame for these");
     assert_eq!(bucket.reader.figures()[0].value, 2);
     bucket.put("a.gz", gzip(b"1\n2"));
     bucket.expect("1 2", &[]);

@@ -150,6 +150,10 @@ impl<L: Line + ?Sized, F: Faults> Source for FilesReader<L, F> {
         self.parts.arrivals.keyed_state_mut()
     }
 
+    fn unreadable_input(&self) -> Option<String> {
+        self.parts.arrivals.unreadable_input()
+    }
+
     fn figures(&self) -> Vec<ConnectorFigure> {
         self.parts.arrivals.figures()
     }

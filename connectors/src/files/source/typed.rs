@@ -409,6 +409,7 @@ impl<T: Decodable, F: RecordFormat> Source for RecordsReader<T, F> {
         fn is_caught_up(&self) -> bool;
         fn bytes_read(&self) -> u64;
         fn keyed_state(&self) -> Option<&dyn Any>;
+        fn unreadable_input(&self) -> Option<String>;
         fn figures(&self) -> Vec<ConnectorFigure>;
     }
 

@@ -522,6 +522,13 @@ pub trait Source: Send + 'static {
         None
     }
 
+    /// Why it has put off a file that it has found since its start. A new version that has read
+    /// nothing else does not work.
+    #[doc(hidden)]
+    fn unreadable_input(&self) -> Option<String> {
+        None
+    }
+
     /// Metrics of this connector, in addition to those of every source.
     fn figures(&self) -> Vec<ConnectorFigure> {
         Vec::new()

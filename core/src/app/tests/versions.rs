@@ -87,6 +87,18 @@ fn a_new_version_has_worked_only_when_its_service_has_answered() {
 }
 
 #[test]
+fn a_new_version_fails_if_it_can_read_none_of_its_files() {
+    for records in [0, 9] {
+        let mut led = next_version(Some(seconds(1)));
+        led.master.set_new_version(true);
+        let part = led.parts.entry(TaskId { processor: ALONE, index: 0 }).or_default();
+        part.recent.unreadable = Some("a.csv has no column `id`".into());
+        read(&mut led, records, 0);
+        assert_eq!(led.master.outcome().is_some(), records == 0);
+    }
+}
+
+#[test]
 fn a_new_version_soon_commits_an_epoch_whatever_its_interval_is() {
     for interval in [None, Some(seconds(300))] {
         let mut led = next_version(interval);

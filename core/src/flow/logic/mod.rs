@@ -444,6 +444,11 @@ pub trait Logic: Send {
         None
     }
 
+    /// See `Source::unreadable_input`.
+    fn unreadable_input(&self) -> Option<String> {
+        None
+    }
+
     /// Metrics of its connector.
     fn figures(&self) -> Vec<ConnectorFigure> {
         Vec::new()

@@ -316,6 +316,7 @@ impl TaskSnapshots {
         cx.io.pass(epoch);
         let (records, _) = logic.read();
         self.recent.service.clone_from(&cx.io.first_answer);
+        self.recent.unreadable = logic.unreadable_input();
         let mut snapshot = TaskSnapshot {
             attempt: self.attempt,
             finished: last,

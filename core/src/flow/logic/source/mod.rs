@@ -554,6 +554,10 @@ impl<S: Source, P: Push<S::Out>> Logic for SourceLogic<S, P> {
         self.sequence.as_mut().and_then(|it| it.notice.take()).or_else(|| self.source.notice())
     }
 
+    fn unreadable_input(&self) -> Option<String> {
+        self.source.unreadable_input()
+    }
+
     fn figures(&self) -> Vec<ConnectorFigure> {
         self.source.figures()
     }
