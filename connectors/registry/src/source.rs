@@ -17,6 +17,7 @@ use gear_core::api::source::{
 };
 use gear_core::api::{Driver, Files, Owned, Record as _};
 use gear_core::effect::IoError;
+use gear_core::time::WallTime;
 use serde::de::DeserializeOwned;
 
 use super::message::Plain;
@@ -155,6 +156,15 @@ impl<T: Owned, F: Faults, R: Reads<T>> SourceConnector for AvroSource<T, F, R> {
             doubts: Doubts::default(),
             arena: Arena::default(),
         }
+    }
+
+    fn changed(
+        &self,
+        read: &[Partition],
+        finished: WallTime,
+        files: &mut dyn Files,
+    ) -> Result<Option<String>, IoError> {
+        self.messages.changed(read, finished, files)
     }
 
     fn discovers(&self) -> bool {

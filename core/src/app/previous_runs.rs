@@ -170,6 +170,8 @@ impl EarlierRuns {
     ) -> Result<NextRun, RerunRefusal> {
         let Some(finished) = &self.finished else { return Ok(NextRun::Continue) };
         if job.sources.iter().all(|source| source.connector.rewinds()) {
+            // A run whose output is not all visible is still at its end.
+            let at = if finished.is_closed { at } else { WallTime(i64::MAX) };
             return match finished.describe_changes(job, at, files)? {
                 Some(changes) => Err(RerunRefusal::InputChanged(changes)),
                 None => Ok(NextRun::Continue),

@@ -43,7 +43,7 @@ impl SourceConnector for Input {
         finished: WallTime,
         _: &mut dyn Files,
     ) -> Result<Option<String>, IoError> {
-        assert_eq!((read.len(), finished), (1, WallTime(7)));
+        assert!(read.len() == 1 && matches!(finished.0, 7 | i64::MAX));
         assert_eq!(read[0].position, Some(vec![9]), "as the source gave it");
         Ok(self.changes.map(str::to_owned))
     }

@@ -242,7 +242,8 @@ fn fail_or_skip(
             return Err(CannotContinue::Lost(format!(
                 "{what}. Choose how to go on: `when_gone(WhenGone::Earliest)` continues with the \
                  first record that is left, `when_gone(WhenGone::Latest)` after the last one, and \
-                 --fresh starts the job over without its state"
+                 --fresh starts the job over with only the records that are left, so its results \
+                 then lack all earlier ones"
             )));
         }
         WhenGone::Earliest => (bounds.low, "the first record that is left"),

@@ -10,6 +10,7 @@ use gear_core::api::source::{
 };
 use gear_core::api::{Driver, Files};
 use gear_core::effect::IoError;
+use gear_core::time::WallTime;
 use serde::Deserialize;
 
 use super::{KafkaReader, KafkaSource, Whole};
@@ -51,6 +52,8 @@ impl<T: Decodable, F: Faults> SourceConnector for JsonSource<T, F> {
         fn kind(&self) -> Option<&'static str>;
         fn driver(&self) -> Option<Arc<dyn Driver>>;
         fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError>;
+        fn changed(&self, read: &[Partition], finished: WallTime, files: &mut dyn Files)
+            -> Result<Option<String>, IoError>;
         fn discovers(&self) -> bool;
         fn is_bounded(&self) -> bool;
     }

@@ -1,6 +1,7 @@
 //! The Kafka source: its settings, the list of partitions, and the reader of a task.
 
 mod decide;
+mod grown;
 mod held;
 #[cfg(feature = "json")]
 mod json;
@@ -20,6 +21,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use gear_core::api::driver::Driver;
 use gear_core::api::{Files, SourceConnector};
 use gear_core::effect::{IoError, IoErrorKind};
+use gear_core::message::Partition;
 use gear_core::time::{Duration, EventTime, WallTime};
 
 #[cfg(feature = "json")]
@@ -224,6 +226,8 @@ impl<S: Shape, F: Faults> KafkaSource<S, F> {
 
     /// Reads up to where the partitions end when the job starts, and then stops. It waits for the
     /// transactions that are open then, because committed records can follow their first ones.
+    ///
+    /// A job in one process that has finished fails at its next start if the topics have grown.
     #[must_use]
     pub const fn until_end(mut self) -> Self {
         self.plan.until_end = true;
@@ -328,6 +332,17 @@ impl Plan {
         u64::from(shortest).max(partitions / REPORTED_PER_MS)
     }
 
+    /// An error of the cluster, or that it has not answered.
+    fn io_error(&self, error: Option<KafkaError>) -> IoError {
+        let kind = match error {
+            Some(KafkaError::UnknownTopic { .. }) => IoErrorKind::NotFound,
+            Some(KafkaError::Refused { .. }) => IoErrorKind::Denied,
+            _ => IoErrorKind::Other,
+        };
+        let reason = error.map_or("the brokers do not answer".into(), |it| it.to_string());
+        IoError { path: format!("kafka:{}", self.topics.join(",")), reason, kind }
+    }
+
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, KafkaError> {
         if self.topics.is_empty() {
             return Err(KafkaError::NoTopic);
@@ -360,15 +375,22 @@ impl<S: Shape, F: Faults> SourceConnector for KafkaSource<S, F> {
     }
 
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
-        self.plan.partitions(files).map_err(|error| {
-            let kind = match error {
-                KafkaError::UnknownTopic { .. } => IoErrorKind::NotFound,
-                KafkaError::Refused { .. } => IoErrorKind::Denied,
-                _ => IoErrorKind::Other,
-            };
-            let path = format!("kafka:{}", self.plan.topics.join(","));
-            IoError { path, reason: error.to_string(), kind }
-        })
+        self.plan.partitions(files).map_err(|error| self.plan.io_error(Some(error)))
+    }
+
+    fn changed(
+        &self,
+        read: &[Partition],
+        finished: WallTime,
+        files: &mut dyn Files,
+    ) -> Result<Option<String>, IoError> {
+        // Records that came while the job ran were never meant to be its input.
+        if !self.plan.until_end || finished == WallTime(i64::MAX) {
+            return Ok(None);
+        }
+        let grown = grown::grown_partition(&self.plan, read, files);
+        let grown = grown.map_err(|error| self.plan.io_error(error))?;
+        Ok(grown.map(|it| format!("partition {} of `{}` has new records", it.partition, it.topic)))
     }
 
     fn source(&self) -> KafkaReader<S, F> {

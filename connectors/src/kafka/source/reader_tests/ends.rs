@@ -81,3 +81,16 @@ fn the_user_hears_why_a_request_has_no_answer() {
     task.drain().unwrap();
     assert!(task.notices.iter().any(|it| it.contains("keeps trying")), "{:?}", task.notices);
 }
+
+#[test]
+fn a_finished_job_notices_that_its_topic_has_grown() {
+    let cluster = cluster(2, &[(0, 1, "a")]);
+    let mut task = Task::new(topic().until_end(), &cluster, 9);
+    assert_eq!(task.drain(), Ok(true));
+    let read = task.reader.positions();
+    let mut changes = |at| task.source.changed(&read, WallTime(at), &mut task.port).unwrap();
+    assert_eq!(changes(7), None);
+    cluster.append("t", 1, ModelRecord::new("k", "b", 1));
+    assert_eq!(changes(7).as_deref(), Some("partition 1 of `t` has new records"));
+    assert_eq!(changes(i64::MAX), None, "the job itself ends where the topic did at its start");
+}
