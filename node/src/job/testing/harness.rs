@@ -7,14 +7,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
-use gear_connectors::stand_ins::{
-    JobPanic, RefusedRecords, Replacing, SimulatedClock, StandIns, output_lines,
-};
-use gear_core::api::{self, Driver, Owned};
+use gear_connectors::stand_ins::{JobPanic, RefusedRecords, Replacing, SimulatedClock, StandIns};
+use gear_core::api::{self, Driver};
 use gear_core::app::{AppMaster, Outcome, Stage};
 use gear_core::backoff::Backoff;
 use gear_core::checkpoint::record::{EpochRecord, Record};
-use gear_core::dsl::{App, Job, Settings, SinkInfo};
+use gear_core::dsl::{App, Job, Settings};
 use gear_core::effect::{Effect, IoError, IoRequest, Level, Notice, Place, Question};
 use gear_core::executor::{Activity, Executor};
 use gear_core::flow::chain::push::Quarantined;
@@ -58,7 +56,7 @@ const EXECUTOR: ExecutorId = ExecutorId(0);
 pub struct Harness {
     describe: Box<dyn Fn(u32) -> Result<Job>>,
     options: RuntimeOptions,
-    replacing: Rc<Replacing>,
+    pub(super) replacing: Rc<Replacing>,
     /// The savepoint of its capture.
     from: Option<String>,
     pub(super) job: Job,
@@ -67,7 +65,7 @@ pub struct Harness {
     /// Messages that are not delivered yet, in order.
     mail: VecDeque<(Place, Input)>,
     pub(super) store: Arc<Store>,
-    disk: ModelDisk,
+    pub(super) disk: ModelDisk,
     requests: ServiceRequests,
     now: Time,
     wall: WallTime,
@@ -89,6 +87,8 @@ pub struct Harness {
     failed_request: Option<(Arc<str>, String)>,
     /// True once the time has been skipped for which the last records wait for a service.
     has_skipped_silence: bool,
+    /// The sinks that have got records since the last start; none before the job has run.
+    pub(super) fed_sinks: Option<BTreeSet<String>>,
 }
 
 impl Drop for Harness {
@@ -261,6 +261,7 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
             skipped_backoff: None,
             failed_request: None,
             has_skipped_silence: false,
+            fed_sinks: None,
         };
         harness.begin()?;
         Ok(harness)
@@ -335,7 +336,10 @@ impl Harness {
         self.now = self.now + Duration::from_nanos(1);
         for _ in 0..ROUNDS_MAX {
             if !self.round() {
-                let Some(backoff) = self.skipped_backoff.take() else { return self.check() };
+                let Some(backoff) = self.skipped_backoff.take() else {
+                    self.fed_sinks = Some(self.find_fed_sinks());
+                    return self.check();
+                };
                 self.now = self.now + backoff;
             }
         }
@@ -383,6 +387,7 @@ impl Harness {
         _ = self.metrics();
         self.starts += 1;
         self.mail.clear();
+        self.fed_sinks = Some(BTreeSet::new());
         self.disk.crash();
         self.job = (self.describe)(parallelism)?;
         (self.master, self.executor) =
@@ -486,40 +491,6 @@ impl Harness {
     #[must_use]
     pub fn notices(&self) -> &[Notice] {
         &self.notices
-    }
-
-    /// The lines of the visible files in a folder of the [disk](Self::disk) and below it, in the
-    /// order of the files' names. Bytes that are not UTF-8 become U+FFFD.
-    ///
-    /// If a replaced sink has this name, its committed records come first, as `Debug` shows them.
-    ///
-    /// # Panics
-    /// If no sink writes to this name.
-    #[must_use]
-    pub fn lines(&self, folder: &str) -> Vec<String> {
-        let mut lines = output_lines(&self.disk).remove(folder).unwrap_or_default();
-        self.disk.visible(folder).for_each(|(_, text)| lines.extend(text.lines().map(Into::into)));
-        let place = |SinkInfo { name, connector }: &SinkInfo| {
-            connector.place().filter(|_| !self.replacing.has_output(name)).unwrap_or(name.clone())
-        };
-        let places: Vec<_> = self.job.sinks.iter().map(place).collect();
-        let is_near = |it| Path::new(folder).starts_with(it) || Path::new(it).starts_with(folder);
-        assert!(
-            !lines.is_empty() || places.iter().any(is_near),
-            "no sink writes to `{folder}`, only to `{}`",
-            places.join("`, `")
-        );
-        lines
-    }
-
-    /// The committed records of a sink that [`Setup::output`] has replaced: epoch by epoch, and
-    /// those of one task in their order. `String` also reads `&str`.
-    ///
-    /// # Panics
-    /// If the sink is not replaced, or takes another type.
-    #[must_use]
-    pub fn output<T: Owned>(&self, sink: &str) -> Vec<T> {
-        self.replacing.output(sink, &self.disk).unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// The disk that the job reads from and writes to.

@@ -50,6 +50,7 @@ mod metrics;
 mod output;
 mod state;
 mod store;
+mod visible;
 
 #[doc(inline)]
 pub use gear_connectors::model::ModelDisk;
