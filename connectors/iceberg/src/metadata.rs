@@ -101,6 +101,11 @@ impl Metadata {
         found.unwrap_or(&Value::Null)
     }
 
+    /// The ids of the columns that the table declares as its key.
+    pub(crate) fn identifier_fields(&self) -> Vec<i32> {
+        Vec::deserialize(&self.schema()["identifier-field-ids"]).unwrap_or_default()
+    }
+
     /// The present columns, with the names that they have had in all schemas.
     pub(crate) fn columns(&self) -> Result<Type, String> {
         let mut columns = Type::deserialize(self.schema()).map_err(|it| it.to_string())?;

@@ -109,6 +109,13 @@ impl Target {
         let files = Files::new(&table, typed).map_err(Failure::stop)?;
         self.probe(&table).await?;
         if key.is_empty() {
+            if known.output_id == Some(&table.table_uuid) && !table.identifier_fields().is_empty() {
+                return Err(Failure::stop(
+                    "the sink has kept one row for each key of this table, and would now append \
+                     further rows for these keys; keep `.upsert` and its `.key(..)`, or append to \
+                     another table",
+                ));
+            }
             // Another task, an earlier try or the user may have created the table.
             if known.is_restored && !Mark::is_any_in(&table) {
                 self.memory().warnings.push(format!(

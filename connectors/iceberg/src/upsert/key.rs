@@ -10,7 +10,6 @@ use std::hash::BuildHasher as _;
 use gear_connectors::internal::avro::Typed;
 use gear_parquet::write::FieldId;
 use rustc_hash::FxBuildHasher;
-use serde::Deserialize as _;
 
 use crate::metadata::Metadata;
 use crate::scalar::Scalar;
@@ -57,8 +56,7 @@ impl Key {
         let column = |index: &usize| all.iter().find(|it| it.name == row.fields()[*index].0);
         let columns: Vec<_> = fields.iter().filter_map(column).cloned().collect();
         let ids: Vec<_> = columns.iter().map(|it| FieldId { id: it.id, is_local: false }).collect();
-        let declared =
-            Vec::<i32>::deserialize(&table.schema()["identifier-field-ids"]).unwrap_or_default();
+        let declared = table.identifier_fields();
         let is_same = declared.len() == ids.len() && ids.iter().all(|it| declared.contains(&it.id));
         if !declared.is_empty() && !is_same {
             let names = all.iter().filter(|it| declared.contains(&it.id)).map(|it| &*it.name);
