@@ -150,7 +150,7 @@ test(
       const dialog = page.locator("dialog");
       const log = readFileSync(`${folder}/node-0.log`, "utf8");
       const printed = /dashboard +(\S+)/.exec(log)?.[1];
-      assert.equal(printed, url);
+      assert(printed?.startsWith(`${url}#token=gear_`), "the printed address signs in");
 
       await page.goto(`${url}#/submit`);
       await page.getByLabel("Token").fill(token);
