@@ -304,7 +304,7 @@ impl<F: Faults> AppMaster<F> {
         // An app that has finished stays finished, even if its job has changed.
         let has_finished = record.is_some_and(|record| record.finished);
         tasks.iter_mut().for_each(|task| task.finished |= has_finished);
-        let may_write_again = self.plan.write_again || self.plan.fall_back;
+        let may_write_again = self.plan.write_again;
         let is_on_probation = self.is_untried_version();
         for task in &mut tasks {
             (task.may_write_again, task.is_on_probation) = (may_write_again, is_on_probation);

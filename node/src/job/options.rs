@@ -207,6 +207,11 @@ impl Default for RuntimeOptions {
 }
 
 impl RuntimeOptions {
+    /// True if the user accepts output that a target has already.
+    pub(crate) const fn writes_again(&self) -> bool {
+        self.write_again || self.fall_back
+    }
+
     /// The parallelism in effect.
     #[must_use]
     pub fn parallelism(&self) -> u32 {

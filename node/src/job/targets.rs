@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use gear_connectors::internal::capabilities;
 use gear_core::api::sink::SinkTarget;
 use gear_core::dsl::Job;
 
@@ -14,17 +15,13 @@ pub(crate) fn on_servers(job: &Job) -> BTreeSet<String> {
     for sink in &job.sinks {
         all.extend(match sink.connector.target() {
             Some(SinkTarget::Server(address)) => Some(address),
-            Some(SinkTarget::Files { folder, prefix }) if is_remote(&folder) => {
+            Some(SinkTarget::Files { folder, prefix }) if capabilities(&folder).is_remote => {
                 Some(format!("{folder}/{prefix}-*"))
             }
             Some(SinkTarget::Files { .. }) | None => None,
         });
     }
     all
-}
-
-fn is_remote(folder: &str) -> bool {
-    folder.split_once("://").is_some_and(|(scheme, _)| scheme != "file")
 }
 
 /// Refuses a job two of whose sinks would give their files the same names.

@@ -56,7 +56,12 @@ pub(crate) fn check(
         Err(error) if only_looks || error.kind != IoErrorKind::Denied => return Ok(true),
         Err(error) => return Err(gear_core::api::sink::describe(&error)),
     };
-    let epoch_of = |path: &str| match is_divided {
+    // Readers take folders such as `day=1` for a part of the same table.
+    let is_partition = |path: &str| {
+        let below = path.strip_prefix(folder.as_str()).and_then(|it| it.strip_prefix('/'));
+        below.and_then(|it| it.split_once('/')).is_some_and(|(name, _)| name.contains('='))
+    };
+    let epoch_of = |path: &str| match is_divided || until == Epoch(0) && is_partition(path) {
         true => names.beside(path).epoch_of(path),
         false => names.epoch_of(path),
     };
@@ -78,7 +83,7 @@ pub(crate) fn check(
     })
 }
 
-/// Makes sure that no run has left staged files for a sink of a job that has never run. They may
+/// Makes sure that no run has left staged files for a sink of a job without an epoch. They may
 /// have committed output, which the sink would remove as its own leftovers.
 ///
 /// # Errors

@@ -276,6 +276,11 @@ impl<T: Record, F: Faults> FilesWriter<T, F> {
         {
             return Err(format!("the sink cannot write to `{folder}`: {reason}"));
         }
+        // The job has no staged files that matter, and would take all others for its leftovers.
+        let is_foreign = |claims: &mut Claims| claims.were_of_another(folder, prefix);
+        if restored == Epoch(0) && is_local && Claims::of(files).is_some_and(is_foreign) {
+            owner::check_unstaged(folder, prefix, files)?;
+        }
         let mut only_looks = false;
         if let Some(claims) = Claims::of(files) {
             only_looks = claims.only_looks();

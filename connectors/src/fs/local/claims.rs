@@ -2,7 +2,8 @@
 //!
 //! A process holds a shared lock on a file in the folder `.staged`, which names the owner: the
 //! state of the job. All processes of a job have the same owner, and so has a process that takes
-//! the job over. The lock ends with the process, however it ends.
+//! the job over. The lock ends with the process, however it ends. The file stays while staged files
+//! do, so that the next job knows whose these are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -71,7 +72,7 @@ pub(crate) struct Claim {
 }
 
 impl Claims {
-    pub(super) fn new(owner: Option<String>) -> Self {
+    pub(crate) fn new(owner: Option<String>) -> Self {
         Self { owner, ..Self::default() }
     }
 
@@ -98,13 +99,23 @@ impl Claims {
         self.clean.contains(&(folder.to_owned(), prefix.to_owned()))
     }
 
+    fn owner(&self) -> String {
+        self.owner.clone().unwrap_or_else(default_owner)
+    }
+
+    /// True if another job was the last one to claim these files.
+    pub(crate) fn were_of_another(&self, folder: &str, prefix: &str) -> bool {
+        let holder = File::open(lock_path(folder, prefix)).and_then(|file| holder_of(&file));
+        holder.is_ok_and(|holder| !holder.is_empty() && holder != self.owner())
+    }
+
     /// Claims the files of this prefix in a folder; none if the file system has no locks.
     ///
     /// # Errors
     /// Which job uses the folder, and what to do.
     pub(crate) fn take(&self, folder: &str, prefix: &str) -> Result<Option<Arc<Claim>>, String> {
         let staged = Path::new(folder).join(".staged");
-        let path = staged.join(format!("{}.lock", prefix.replace('/', "-")));
+        let path = lock_path(folder, prefix);
         let mut claims = CLAIMS.lock().unwrap_or_else(PoisonError::into_inner);
         claims.retain(|_, claim| claim.strong_count() > 0);
         let named = fs::canonicalize(&staged)
@@ -112,8 +123,7 @@ impl Claims {
         if let Some(claim) = named.ok().and_then(|path| claims.get(&path)?.upgrade()) {
             return Ok(Some(claim));
         }
-        let owner = self.owner.clone().unwrap_or_else(default_owner);
-        let until = Instant::now() + LOCK_WAIT;
+        let owner = self.owner();
         let cannot = |error: &io::Error| {
             if self.only_looks {
                 return Ok(None);
@@ -122,44 +132,38 @@ impl Claims {
         };
         let mut made: Vec<PathBuf> = staged.ancestors().map(Path::to_owned).collect();
         made.retain(|it| !it.as_os_str().is_empty() && !it.exists());
-        loop {
-            if let Err(error) = durable::create_folder(&staged, SHARED_FOLDER) {
-                return cannot(&error);
+        match lock_for(&path, &owner, LOCK_WAIT) {
+            Ok(OwnerLock::Ours(file)) => {
+                let path = fs::canonicalize(&path).unwrap_or_else(|_| path.clone());
+                let is_complete = AtomicBool::new(false);
+                let claim = Arc::new(Claim { file, path: path.clone(), made, is_complete });
+                claims.insert(path, Arc::downgrade(&claim));
+                Ok(Some(claim))
             }
-            match lock(&path, &owner) {
-                Ok(Locked::Ours(file)) => {
-                    let path = fs::canonicalize(&path).unwrap_or_else(|_| path.clone());
-                    let is_complete = AtomicBool::new(false);
-                    let claim = Arc::new(Claim { file, path: path.clone(), made, is_complete });
-                    claims.insert(path, Arc::downgrade(&claim));
-                    return Ok(Some(claim));
-                }
-                Ok(Locked::Unsupported) => return Ok(None),
-                // Its owner is ending, or has just removed the file.
-                Ok(Locked::By(_) | Locked::Changing) if Instant::now() < until => {
-                    std::thread::sleep(LOCK_POLL);
-                }
-                Ok(Locked::By(other)) => {
-                    return Err(format!(
-                        "another job writes to the folder `{folder}` (its state is in {other}): \
-                         stop that job, or write to another folder"
-                    ));
-                }
-                Ok(Locked::Changing) if self.only_looks => return Ok(None),
-                Ok(Locked::Changing) => {
-                    return Err(format!(
-                        "another program keeps the file `{}` locked: end that program, or write \
-                         to another folder",
-                        path.display()
-                    ));
-                }
-                Err(error) => return cannot(&error),
-            }
+            Ok(OwnerLock::Unsupported) => Ok(None),
+            Ok(OwnerLock::By(other)) => Err(format!(
+                "another job writes to the folder `{folder}` (its state is in {other}): stop that \
+                 job, or write to another folder"
+            )),
+            Ok(OwnerLock::Changing) if self.only_looks => Ok(None),
+            Ok(OwnerLock::Changing) => Err(format!(
+                "another program keeps the file `{}` locked: end that program, or write to \
+                 another folder",
+                path.display()
+            )),
+            Err(error) => cannot(&error),
         }
     }
 }
 
-enum Locked {
+fn lock_path(folder: &str, prefix: &str) -> PathBuf {
+    Path::new(folder).join(".staged").join(format!("{}.lock", prefix.replace('/', "-")))
+}
+
+/// What became of an attempt to lock a file for an owner.
+#[derive(Debug)]
+pub enum OwnerLock {
+    /// The owner holds the lock until this file is closed.
     Ours(File),
     /// Another owner holds the lock.
     By(String),
@@ -169,11 +173,34 @@ enum Locked {
     Unsupported,
 }
 
-fn lock(path: &Path, owner: &str) -> io::Result<Locked> {
+/// Locks a file together with the other processes of this owner, and makes its folder. It waits
+/// this long for another owner, which may be ending or may have just removed the file.
+///
+/// # Errors
+/// That of the operating system.
+pub fn lock_for(path: &Path, owner: &str, wait: Duration) -> io::Result<OwnerLock> {
+    let until = Instant::now() + wait;
+    loop {
+        path.parent().map(|folder| durable::create_folder(folder, SHARED_FOLDER)).transpose()?;
+        match lock(path, owner)? {
+            OwnerLock::By(_) | OwnerLock::Changing if Instant::now() < until => {
+                std::thread::sleep(LOCK_POLL);
+            }
+            decided => return Ok(decided),
+        }
+    }
+}
+
+fn holder_of(mut file: &File) -> io::Result<String> {
+    file.rewind()?;
+    io::read_to_string(file.take(OWNER_BYTES_MAX))
+}
+
+fn lock(path: &Path, owner: &str) -> io::Result<OwnerLock> {
     let open = || OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path);
     let mut file = match open() {
         // The owner before has removed the folder.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Locked::Changing),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(OwnerLock::Changing),
         file => file?,
     };
     match file.try_lock() {
@@ -185,22 +212,30 @@ fn lock(path: &Path, owner: &str) -> io::Result<Locked> {
             file.unlock()?;
         }
         Err(TryLockError::WouldBlock) => {}
-        Err(TryLockError::Error(_)) => return Ok(Locked::Unsupported),
+        Err(TryLockError::Error(_)) => return Ok(OwnerLock::Unsupported),
     }
     match file.try_lock_shared() {
         Ok(()) => {}
-        Err(TryLockError::WouldBlock) => return Ok(Locked::Changing),
-        Err(TryLockError::Error(_)) => return Ok(Locked::Unsupported),
+        Err(TryLockError::WouldBlock) => return Ok(OwnerLock::Changing),
+        Err(TryLockError::Error(_)) => return Ok(OwnerLock::Unsupported),
     }
     // The process before may have removed the file after it was opened here.
     let same = |there: fs::Metadata, here: fs::Metadata| there.ino() == here.ino();
     if !fs::metadata(path).is_ok_and(|there| file.metadata().is_ok_and(|here| same(there, here))) {
-        return Ok(Locked::Changing);
+        return Ok(OwnerLock::Changing);
     }
-    let mut holder = String::new();
-    file.rewind()?;
-    (&file).take(OWNER_BYTES_MAX).read_to_string(&mut holder)?;
-    Ok(if holder == owner { Locked::Ours(file) } else { Locked::By(holder) })
+    let holder = holder_of(&file)?;
+    Ok(if holder == owner { OwnerLock::Ours(file) } else { OwnerLock::By(holder) })
+}
+
+impl Claim {
+    /// True if files of its prefix are staged.
+    fn has_staged(&self) -> bool {
+        let prefix = format!("{}-", self.path.file_stem().unwrap_or_default().display());
+        let beside = self.path.parent().and_then(|folder| fs::read_dir(folder).ok());
+        let mut names = beside.into_iter().flatten().flatten().map(|it| it.file_name());
+        names.any(|name| name.to_string_lossy().starts_with(&prefix))
+    }
 }
 
 impl Drop for Claim {
@@ -208,7 +243,7 @@ impl Drop for Claim {
     /// is left does no harm.
     fn drop(&mut self) {
         let is_last = self.file.unlock().is_ok() && self.file.try_lock().is_ok();
-        if is_last && fs::remove_file(&self.path).is_ok() {
+        if is_last && !self.has_staged() && fs::remove_file(&self.path).is_ok() {
             let staged = self.path.parent().map(Path::to_owned);
             let made = if *self.is_complete.get_mut() { &[][..] } else { &self.made };
             for folder in staged.iter().chain(made) {
@@ -228,14 +263,14 @@ mod tests {
         let (out, path) = (room.path().join("deep/out"), room.path().join("deep/out/.staged"));
         fs::create_dir_all(&path).unwrap();
         let path = path.join("part.lock");
-        let Locked::Ours(first) = lock(&path, "one").unwrap() else { panic!("it is free") };
+        let OwnerLock::Ours(first) = lock(&path, "one").unwrap() else { panic!("it is free") };
         // Another process of the same job, and one of another job.
-        assert!(matches!(lock(&path, "one"), Ok(Locked::Ours(_))));
-        assert!(matches!(lock(&path, "two"), Ok(Locked::By(by)) if by == "one"));
+        assert!(matches!(lock(&path, "one"), Ok(OwnerLock::Ours(_))));
+        assert!(matches!(lock(&path, "two"), Ok(OwnerLock::By(by)) if by == "one"));
         let refused = Claims::default().take(out.to_str().unwrap(), "part").unwrap_err();
         assert!(refused.contains("deep/out`") && refused.contains("is in one"), "{refused}");
         drop(first);
-        assert!(matches!(lock(&path, "two"), Ok(Locked::Ours(_))));
+        assert!(matches!(lock(&path, "two"), Ok(OwnerLock::Ours(_))));
     }
 
     #[test]

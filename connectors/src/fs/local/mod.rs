@@ -31,8 +31,8 @@ mod publish;
 mod system;
 mod write_back;
 
-pub use claims::set_owner;
 pub(crate) use claims::{Claim, Claims};
+pub use claims::{OwnerLock, lock_for, set_owner};
 use once::Once;
 use publish::publish;
 pub(crate) use system::Local;

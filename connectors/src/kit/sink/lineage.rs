@@ -154,7 +154,8 @@ pub(super) fn earlier_rows(job: &str, is_copy: bool) -> String {
         ),
         false => format!(
             "{start} an earlier run of `{job}`, which it would append a second time. Continue from \
-             the state of that run, or empty the table. If the input is new, add `--write-again`"
+             the state of that run, or empty the table. If that run has read none of the \
+             present input, add `--write-again`"
         ),
     }
 }

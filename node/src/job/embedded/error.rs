@@ -31,13 +31,18 @@ pub enum RunError {
         /// The process that holds it.
         holder: String,
     },
-    /// Another process runs the job with another state folder, and writes to this table or topic.
+    /// Another process runs the job with other state, and writes to the same table or topic.
     #[error(
-        "another process runs this job with another state folder, and writes to {0} too, which \
-         would get each record twice: stop one of them. If they read different input, add \
+        "another process runs this job with the state in {state}, and writes to {target} too, \
+         which would get each record twice: stop one of them. If they read different input, add \
          `--write-again`"
     )]
-    TargetInUse(String),
+    TargetInUse {
+        /// The table, topic or remote folder.
+        target: String,
+        /// Where the state of the other process is.
+        state: String,
+    },
     /// The state folder cannot be used.
     #[error(
         "the state folder {} cannot be used: {reason}; correct this, or choose another folder with \

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use gear_core::effect::{Effect, Level, Notice, Place};
+use gear_core::effect::{Effect, Notice, Place};
 use gear_core::executor::Executor;
 use gear_core::flow::chain::push::Pause;
 use gear_core::flow::outputs::dead_letters::DeadLetters;
@@ -224,10 +224,7 @@ fn perform(
                 let _ = channels.io.send(task, request, Box::new(answer));
             }
             Effect::Notice(Notice { level, text }) => {
-                // The warnings of tasks can quote records.
-                if level != Level::Info {
-                    print::make_private(rustix::stdio::stderr());
-                }
+                print::before_quoting_records(level);
                 super::notice(level, &text);
             }
         }

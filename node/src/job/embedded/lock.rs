@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use rustix::io::Errno;
 use rustix::process::{Pid, getpid, test_kill_process};
 
-use gear_connectors::internal::durable;
+use gear_connectors::internal::{OwnerLock, durable, lock_for};
 use gear_core::dsl::Job;
 
 use super::{RunError, STATE_PARTS};
@@ -137,21 +137,23 @@ fn inherit(file: Weak<File>, is_ours: Arc<AtomicBool>) -> std::io::Result<()> {
     std::thread::Builder::new().name("gear-lock".into()).spawn(wait).map(drop)
 }
 
-/// Keeps other processes of this user from running the job with the same targets, until
-/// the files are closed. A machine without a folder for temporary files runs the job all the same.
-pub(super) fn lock_targets(job: &Job) -> Result<Vec<File>, RunError> {
+/// Keeps processes of this user with another `state` from running the job with the same targets,
+/// until the files are closed. A machine without a folder for temporary files runs the job all the
+/// same.
+pub(super) fn lock_targets(job: &Job, state: &str) -> Result<Vec<File>, RunError> {
     let mut locks = Vec::new();
     for target in targets::on_servers(job) {
-        let Ok(file) = open_target_lock(&job.graph.name, &target) else { continue };
-        if let Err(TryLockError::WouldBlock) = patiently(&file) {
-            return Err(RunError::TargetInUse(target));
+        let path = target_lock_path(&job.graph.name, &target);
+        match path.and_then(|path| lock_for(&path, state, LOCK_WAIT)) {
+            Ok(OwnerLock::Ours(file)) => locks.push(file),
+            Ok(OwnerLock::By(state)) => return Err(RunError::TargetInUse { target, state }),
+            Ok(OwnerLock::Changing | OwnerLock::Unsupported) | Err(_) => {}
         }
-        locks.push(file);
     }
     Ok(locks)
 }
 
-fn open_target_lock(job: &str, target: &str) -> std::io::Result<File> {
+fn target_lock_path(job: &str, target: &str) -> std::io::Result<PathBuf> {
     let user = rustix::process::geteuid().as_raw();
     let folder = std::env::temp_dir().join(format!("gear-{user}"));
     // Another user could have made the folder, or a link of its name.
@@ -159,9 +161,8 @@ fn open_target_lock(job: &str, target: &str) -> std::io::Result<File> {
     if !is_ours || !durable::create_private_folder(&folder, |_| false)? {
         return Err(std::io::ErrorKind::PermissionDenied.into());
     }
-    let name =
-        format!("target-{:016x}", xxhash_rust::xxh3::xxh3_64(format!("{job} {target}").as_bytes()));
-    File::options().create(true).truncate(false).write(true).open(folder.join(name))
+    let hash = xxhash_rust::xxh3::xxh3_64(format!("{job} {target}").as_bytes());
+    Ok(folder.join(format!("target-{hash:016x}")))
 }
 
 fn patiently(file: &File) -> Result<(), TryLockError> {
@@ -197,7 +198,7 @@ mod tests {
         use crate::job::command::{NoOptions, build};
         use crate::prelude::*;
 
-        let to = |topic: &'static str| {
+        let to = |topic: &'static str, state| {
             let brokers = format!("process-{}.invalid", std::process::id());
             let described =
                 build("targets", NoOptions {}, Settings::default(), move |app: &mut App| {
@@ -206,11 +207,13 @@ mod tests {
                         .sink("out", kafka::sink::<(String, String)>(brokers.as_str(), topic));
                     Ok(())
                 });
-            lock_targets(&described.expect("it is a job"))
+            lock_targets(&described.expect("it is a job"), state)
         };
-        let first = to("one").expect("it is the first");
-        assert!(matches!(to("one"), Err(RunError::TargetInUse(_))) && to("two").is_ok());
+        let first = to("one", "a").expect("it is the first");
+        assert!(matches!(to("one", "b"), Err(RunError::TargetInUse { state, .. }) if state == "a"));
+        assert!(to("one", "a").is_ok(), "a process with the same state takes the job over");
+        assert!(to("two", "b").is_ok());
         drop(first);
-        assert!(to("one").is_ok());
+        assert!(to("one", "b").is_ok());
     }
 }

@@ -47,7 +47,7 @@ use crate::runtime::drivers::clock::wall;
 use crate::runtime::drivers::erased;
 use crate::runtime::drivers::guard::unwinds;
 use crate::runtime::drivers::store::{CACHE_NAME, CheckpointStore, JobStore, local_runtime};
-use crate::runtime::print::notice;
+use crate::runtime::print::{self, notice};
 pub(crate) use arguments::{Arguments, VaryingOption};
 use dashboard::Dashboard;
 use earlier::Earlier;
@@ -117,7 +117,8 @@ pub(crate) fn run_with(
                     in S3 or HDFS, give the URL to --checkpoints";
         notice(Level::Warning, text);
     }
-    let registry = registry(job, &folder, options);
+    let owner = state_place(name, &folder, options);
+    let registry = Registry::of(job).owned_by(&owner);
     // A job without state makes sure that it can write to its places, before it creates anything.
     if options.checkpoints.is_none() && !folder.join("log").exists() {
         check_new_output(job, &mut crate::runtime::drivers::files(&registry), None)?;
@@ -133,8 +134,8 @@ pub(crate) fn run_with(
     if is_alone {
         sweep(&folder);
     }
-    let writes_again = options.write_again || options.fall_back;
-    let _targets = (is_alone && !writes_again).then(|| lock::lock_targets(job)).transpose()?;
+    let writes_again = options.writes_again();
+    let _targets = (!writes_again).then(|| lock::lock_targets(job, &owner)).transpose()?;
     check_guarantee(job, options)?;
     if let Some(target) = &options.quarantine {
         crate::runtime::quarantine::check(target).map_err(RunError::Quarantine)?;
@@ -226,6 +227,9 @@ pub(crate) fn run_with(
         notice(Level::Warning, &text);
     }
     add_quarantine(&mut report, objects.as_ref(), options, &mut files)?;
+    if !report.refused.is_empty() {
+        print::before_quoting_records(Level::Warning);
+    }
     all_refused(job, &report).map_or(Ok(report), Err)
 }
 
@@ -336,6 +340,7 @@ fn execute(
     let progress = Progress::new(job, total, options);
     let ended = master::run(plan, &threads.channels, &shown, progress, dashboard);
     if ended.has_failed() {
+        print::before_quoting_records(Level::Error);
         // A function of the job may never return, and the user has to know the reason.
         drop(threads);
     } else {
@@ -415,12 +420,12 @@ const EXECUTOR_STACK_BYTES: usize = 8 * 1_024 * 1_024;
 /// How often a job asks whether a slow file system has listed its output folder.
 const OUTPUT_POLL: Duration = Duration::from_millis(20);
 
-/// The registry of a job, in which its state is the owner of its output.
-fn registry(job: &Job, state: &Path, options: &RuntimeOptions) -> Registry {
-    Registry::of(job).owned_by(match &options.checkpoints {
-        Some(url) => format!("{url}, {}", job.graph.name),
+/// Where the state of a job is. That names the owner of its output.
+fn state_place(name: &str, state: &Path, options: &RuntimeOptions) -> String {
+    match &options.checkpoints {
+        Some(url) => format!("{url}, {name}"),
         None => std::path::absolute(state).unwrap_or_else(|_| state.into()).display().to_string(),
-    })
+    }
 }
 
 /// Makes sure that a job without state can write to the places of its sinks. What a slow file
@@ -486,7 +491,7 @@ pub(crate) fn plan(
     plan.epoch_interval = (!interval.is_zero()).then_some(interval);
     plan.guarantee = options.guarantee();
     plan.drop_state = options.drop_state;
-    (plan.fall_back, plan.write_again) = (options.fall_back, options.write_again);
+    (plan.fall_back, plan.write_again) = (options.fall_back, options.writes_again());
     (plan.keep_late, plan.in_any_order) = (options.keep_late, options.in_any_order);
     plan.keep_refused = options.on_bad_record == BadRecord::Keep;
     Ok(plan)

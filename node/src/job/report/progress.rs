@@ -68,6 +68,7 @@ impl Progress {
 
     /// Prints or logs a notice of the engine.
     pub(crate) fn notice(&self, level: Level, text: &str) {
+        print::before_quoting_records(level);
         match level {
             Level::Info => self.say(text),
             Level::Warning => self.bar.suspend(|| print::notice(level, text)),

@@ -50,6 +50,13 @@ pub(crate) fn make_private(stream: BorrowedFd<'_>) -> bool {
     stream.is_terminal() || is_file && fchmod(stream, Mode::RUSR | Mode::WUSR).is_ok()
 }
 
+/// The warnings and errors of a running job can quote records, which its log must not give away.
+pub(crate) fn before_quoting_records(level: Level) {
+    if level != Level::Info {
+        make_private(stdio::stderr());
+    }
+}
+
 /// A message as it is printed. Its further lines begin with a mark, so that a text which it quotes
 /// cannot pass for another message.
 pub(crate) fn message(text: &str) -> String {

@@ -317,3 +317,34 @@ fn the_output_of_another_run_is_found_also_if_its_names_are_hidden() {
     let refused = check("_part", &mut disk).unwrap_err();
     assert!(refused.contains("holds the output of another run"), "{refused}");
 }
+
+#[test]
+fn earlier_output_in_partitions_keeps_an_undivided_sink_out() {
+    for (path, is_refused) in
+        [("out/day=1/part-00000-000001", true), ("out/b/part-00000-000001", false)]
+    {
+        let mut disk = ModelDisk::new(1);
+        disk.put(path, "1\n");
+        assert_eq!(App::<NoFaults>::start("out", 1, None, &mut disk).is_err(), is_refused);
+    }
+}
+
+#[test]
+fn a_job_without_an_epoch_removes_only_staged_files_of_its_own() {
+    let room = tempfile::tempdir().unwrap();
+    let connector = lines_sink::<u64>(room.path().to_str().unwrap());
+    let start = |owner: &str| {
+        let (app, name, attempt) = ("app".to_owned(), "s".to_owned(), Attempt(1));
+        let mut writer = connector.sink(&SinkTask { app, name, index: 0, parallelism: 1, attempt });
+        let mut files = OsFiles::default();
+        *Claims::of(&mut files).unwrap() = Claims::new(Some(owner.into()));
+        writer.check(&[], Epoch(0), &mut files).map(|_| writer)
+    };
+    let first = start("one").unwrap();
+    std::fs::write(room.path().join(".staged/part-0-1f-1-1"), "committed\n").unwrap();
+    drop(first);
+    for _ in 0..2 {
+        assert!(start("two").is_err_and(|it| it.contains("not visible yet")));
+    }
+    start("one").unwrap();
+}

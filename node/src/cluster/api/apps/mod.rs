@@ -10,7 +10,7 @@ mod locality;
 pub(super) mod logs;
 pub(super) mod output;
 pub(super) mod quarantine;
-mod rivals;
+pub(super) mod rivals;
 pub(super) mod savepoints;
 pub(super) mod state;
 pub(super) mod submit;

@@ -8,7 +8,7 @@ use crate::cluster::types::errors::Problem;
 use crate::job::process::Description;
 
 /// Why this app must not start beside one that runs, if it must not.
-pub(super) async fn rival(
+pub(crate) async fn rival(
     api: &Api,
     spec: &AppSpec,
     job: &Description,
