@@ -1,6 +1,6 @@
 //! The harness: an app master and an executor, which each call runs until they have nothing to do.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 use std::rc::Rc;
@@ -89,6 +89,8 @@ pub struct Harness {
     has_skipped_silence: bool,
     /// The sinks that have got records since the last start; none before the job has run.
     pub(super) fed_sinks: Option<BTreeSet<String>>,
+    /// The sinks at which the test has last looked while all their records still waited.
+    pub(super) seen_too_early: RefCell<BTreeSet<String>>,
 }
 
 impl Drop for Harness {
@@ -125,6 +127,9 @@ impl Drop for Harness {
             panic.warn("`quarantined()` after an epoch");
         }
         self.refused.warn_if_not_repeated();
+        if !has_failed && !std::thread::panicking() {
+            self.check_last_looks();
+        }
     }
 }
 
@@ -262,6 +267,7 @@ impl<O: Clone + 'static, F: Fn(&mut App<O>) -> Result<()> + 'static> Setup<O, F>
             failed_request: None,
             has_skipped_silence: false,
             fed_sinks: None,
+            seen_too_early: RefCell::default(),
         };
         harness.begin()?;
         Ok(harness)

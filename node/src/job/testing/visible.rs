@@ -15,25 +15,27 @@ impl Harness {
     ///
     /// If a replaced sink has this name, its committed records come first, as `Debug` shows them.
     ///
+    /// The test fails at its end if its last look at a sink has found nothing only because the job
+    /// had not run, or because none of the sink's records was visible yet.
+    ///
     /// # Panics
-    /// If no sink writes to this name. Also if there are no lines only because the job has not run,
-    /// or because none of the sink's records is visible yet.
+    /// If no sink writes to this name.
     #[must_use]
     pub fn lines(&self, folder: &str) -> Vec<String> {
         let lines = self.visible_lines(folder);
-        if !lines.is_empty() {
-            return lines;
-        }
         let place = |SinkInfo { name, connector }: &SinkInfo| {
             connector.place().filter(|_| !self.replacing.has_output(name)).unwrap_or(name.clone())
         };
         let places: Vec<_> = self.job.sinks.iter().map(place).collect();
         let is_near = |it| Path::new(folder).starts_with(it) || Path::new(it).starts_with(folder);
-        let known = places.iter().any(is_near);
+        let known = !lines.is_empty() || places.iter().any(is_near);
         assert!(known, "no sink writes to `{folder}`, only to `{}`", places.join("`, `"));
         for (sink, place) in self.job.sinks.iter().zip(&places) {
-            if is_near(place) && self.visible_lines(place).is_empty() {
-                self.assert_nothing_waits(&sink.name);
+            if is_near(place) {
+                self.note_look(
+                    &sink.name,
+                    lines.is_empty() && self.visible_lines(place).is_empty(),
+                );
             }
         }
         lines
@@ -42,16 +44,15 @@ impl Harness {
     /// The committed records of a sink that [`Setup::output`](super::Setup::output) has replaced:
     /// epoch by epoch, and those of one task in their order. `String` also reads `&str`.
     ///
+    /// As for [`Self::lines`], output that still waits does not pass for no output.
+    ///
     /// # Panics
-    /// If the sink is not replaced, or takes another type. Also if there are no records only
-    /// because the job has not run, or because none is committed yet.
+    /// If the sink is not replaced, or takes another type.
     #[must_use]
     pub fn output<T: Owned>(&self, sink: &str) -> Vec<T> {
         let found = self.replacing.output(sink, &self.disk);
         let records = found.unwrap_or_else(|error| panic!("{error}"));
-        if records.is_empty() {
-            self.assert_nothing_waits(sink);
-        }
+        self.note_look(sink, records.is_empty());
         records
     }
 
@@ -69,16 +70,26 @@ impl Harness {
         lines
     }
 
-    /// Keeps a test from taking output that is not visible yet for no output.
-    fn assert_nothing_waits(&self, sink: &str) {
-        let Some(fed) = &self.fed_sinks else {
-            panic!("the job has not run, so `{sink}` has no output: call `run()` first")
+    /// The test has looked at the output of a sink.
+    fn note_look(&self, sink: &str, is_empty: bool) {
+        let waits =
+            self.fed_sinks.as_ref().is_none_or(|it| it.contains(sink)) && !self.is_finished();
+        match is_empty && waits {
+            true => self.seen_too_early.borrow_mut().insert(sink.to_owned()),
+            false => self.seen_too_early.borrow_mut().remove(sink),
         };
-        assert!(
-            !fed.contains(sink) || self.is_finished(),
-            "`{sink}` has got records, but none is visible yet: call `epoch()`. A sink of files \
-             also waits for the end of its input, or for `advance` to pass its `.roll_after(..)`"
-        );
+    }
+
+    /// Keeps a test from taking output that is not visible yet for no output. One that looks again
+    /// later knows the difference.
+    pub(super) fn check_last_looks(&self) {
+        if let Some(sink) = self.seen_too_early.borrow().first() {
+            panic!(
+                "the test has found no output of `{sink}` only because it has looked too early\n  \
+                 call `epoch()` before. A sink of files also waits for the end of its input, or for \
+                 `advance` to pass its `.roll_after(..)`"
+            );
+        }
     }
 }
 
@@ -90,32 +101,39 @@ mod tests {
     use crate::job::testing::{self, Input};
     use crate::prelude::*;
 
-    #[test]
-    fn output_that_is_not_visible_yet_does_not_pass_for_none() {
+    /// True if a test passes that gives a job these numbers, and then does this.
+    fn passes(numbers: &[u64], test: impl FnOnce(&mut Harness)) -> bool {
         let input = Input::<u64>::new();
-        let source = input.clone();
+        numbers.iter().for_each(|number| input.push(*number, EventTime::MIN));
         let setup = Harness::setup(move |app| {
-            let odd = app.source("in", testing::input(&source)).filter("odd", |it| it % 2 == 1);
+            let odd = app.source("in", testing::input(&input)).filter("odd", |it| it % 2 == 1);
             let odd = odd.fork();
             odd.clone().sink("replaced", blackhole::sink());
             odd.sink("files", files::lines_sink("out"));
             Ok(())
         });
         let mut job = setup.output("replaced").start().expect("it starts");
-        let counts = |job: &Harness| {
-            let count = |look: &dyn Fn() -> usize| catch_unwind(AssertUnwindSafe(look)).ok();
-            (count(&|| job.output::<u64>("replaced").len()), count(&|| job.lines("out").len()))
-        };
-        assert_eq!(counts(&job), (None, None), "it has not run");
-        for (number, expected) in [(2, Some(0)), (3, None)] {
-            input.push(number, EventTime::MIN);
+        test(&mut job);
+        catch_unwind(AssertUnwindSafe(|| drop(job))).is_ok()
+    }
+
+    #[test]
+    fn output_that_is_not_visible_yet_does_not_pass_for_none() {
+        let has_none = |job: &mut Harness| assert!(job.output::<u64>("replaced").is_empty());
+        let has_none_after_a_run = |job: &mut Harness| {
             job.run();
-            assert_eq!(counts(&job), (expected, expected));
-        }
-        job.epoch();
-        assert_eq!(counts(&job), (Some(1), None), "the file is still open");
-        input.end();
-        job.run();
-        assert_eq!(counts(&job), (Some(1), Some(1)));
+            has_none(job);
+        };
+        assert!(!passes(&[2], has_none), "the job has not run");
+        assert!(passes(&[2], has_none_after_a_run) && !passes(&[3], has_none_after_a_run));
+        assert!(passes(&[3], |job| {
+            has_none_after_a_run(job);
+            job.epoch();
+            assert_eq!(job.output::<u64>("replaced"), [3]);
+        }));
+        assert!(!passes(&[3], |job| {
+            job.epoch();
+            assert_eq!(job.lines("out"), [""; 0], "the file is still open");
+        }));
     }
 }
