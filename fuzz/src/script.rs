@@ -65,7 +65,9 @@ impl Script<'_> {
             // The answer of an empty store that accepts everything.
             _ => match request {
                 StoreRequest::List { .. } => StoreReply::Names(Vec::new()),
-                StoreRequest::Get { .. } | StoreRequest::Copy { .. } => StoreReply::Missing,
+                StoreRequest::Get { .. }
+                | StoreRequest::ReadRanges(_)
+                | StoreRequest::Copy { .. } => StoreReply::Missing,
                 _ => StoreReply::Done,
             },
         }

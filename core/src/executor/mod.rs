@@ -512,7 +512,7 @@ impl<F: Faults> Executor<F> {
             let state =
                 state.and_then(|it| it.take_operators(&self.program, &task, deployment.key_groups));
             let mut task: Task<F> = Task::new(parts, task, deployment.epoch);
-            if world.guard.reads_ranges() {
+            if world.guard.spills_state() {
                 task.allow_lsm();
             }
             if let Some(PreparedTask { logic, objects, meta, last }) = state {

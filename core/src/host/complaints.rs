@@ -11,7 +11,7 @@ use crate::control::health::{AwaitedResource, COMPLAINT_AFTER, COMPLAINTS_MAX, b
 use crate::control::{Address, Complaint, Role};
 use crate::id::{ExecutorId, TaskId, Token};
 use crate::limits::{FIGURES_INTERVAL, STORE_BACKOFF_MAX};
-use crate::request::{IoRequest, Level, Notice, Ranges, StoreReply, StoreRequest};
+use crate::request::{IoRequest, Level, Notice, StoreReply, StoreRequest};
 use crate::time::{Duration, Time};
 
 /// A connection works if it stays open for this long. One that a link with too small packets cuts
@@ -70,7 +70,8 @@ pub(super) struct StoreWaits {
 
 impl StoreWaits {
     pub(super) fn on_request(&mut self, now: Time, token: Token, request: &StoreRequest) {
-        let is_ranges = Ranges::is(request) && self.tokens_of_ranges.insert(token);
+        let is_ranges =
+            matches!(request, StoreRequest::ReadRanges(_)) && self.tokens_of_ranges.insert(token);
         if is_ranges { &mut self.ranges } else { &mut self.others }.on_request(now);
     }
 

@@ -269,7 +269,7 @@ impl<F: Faults> Lookup<F> {
             && let Some(mut ranges) = lsm.request(number, key_groups, self.hash)
         {
             ranges.objects.iter_mut().for_each(|part| part.name = self.place(&part.name));
-            return Ok(LookupStep::Ask(StoreRequest::Get { name: ranges.name() }));
+            return Ok(LookupStep::Ask(StoreRequest::ReadRanges(ranges)));
         }
         let Some(reading @ ChainRead { stored: Some(stored), .. }) = &self.reading else {
             return Err(self.no_state(epoch, "its state does not belong to keys".into()));

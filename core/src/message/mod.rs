@@ -446,8 +446,10 @@ pub struct Barrier {
     /// this number with its own.
     pub records: u64,
     /// When the first source before it sent the barrier, by the clock of that machine: only for
-    /// people. Its lowest bit is set if one of these sources is in its backlog.
+    /// people.
     pub born: WallTime,
+    /// True if one of the sources before it is in its backlog.
+    pub is_backlog: bool,
 }
 
 /// The tasks of some regions of an app that an executor has to run, and the state from which they

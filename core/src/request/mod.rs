@@ -94,11 +94,13 @@ pub enum StoreRequest {
         /// Its content.
         bytes: Blob,
     },
-    /// Read a whole object, or [`Ranges`].
+    /// Read a whole object.
     Get {
         /// The object.
         name: String,
     },
+    /// Read parts of objects in the app's folder.
+    ReadRanges(Ranges),
     /// List the names of all objects below a prefix, in order.
     List {
         /// A folder, with `/` at the end.
@@ -124,10 +126,8 @@ impl StoreRequest {
     /// Performs the request on objects in memory, like a store that never fails. Tests and
     /// simulators use it as their model.
     pub fn perform(&self, objects: &mut BTreeMap<String, Vec<u8>>) -> StoreReply {
-        if let Some(ranges) = Ranges::of(self) {
-            return ranges.perform(objects);
-        }
         match self {
+            Self::ReadRanges(ranges) => ranges.perform(objects),
             Self::Create { name, .. } if objects.contains_key(name) => StoreReply::Exists,
             Self::Create { name, bytes } | Self::Put { name, bytes } => {
                 objects.insert(name.clone(), bytes.to_vec());

@@ -10,8 +10,7 @@ use crate::id::Epoch;
 use crate::message::EpochStart;
 use crate::time::WallTime;
 
-/// What sources say with a barrier. Its format is released and has no room for a flag, so the flag
-/// is the lowest bit of the microseconds in `Barrier::born`, which only a metric reads.
+/// What sources say with a barrier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BarrierOrigin {
     pub(super) at: WallTime,
@@ -20,14 +19,6 @@ pub(super) struct BarrierOrigin {
 }
 
 impl BarrierOrigin {
-    const fn unpack(born: WallTime) -> Self {
-        Self { at: born, is_backlog: born.0 & 1 == 1 }
-    }
-
-    pub(super) const fn pack(self) -> WallTime {
-        WallTime(self.at.0 & !1 | self.is_backlog as i64)
-    }
-
     fn merge(self, other: Self) -> Self {
         Self { at: self.at.min(other.at), is_backlog: self.is_backlog || other.is_backlog }
     }
@@ -51,7 +42,7 @@ pub(super) struct BarrierAlignment {
 struct InputProgress {
     /// The barriers that the input has delivered and others have not, and when sources began them.
     /// There can be several only if inputs are not blocked.
-    barriers: VecDeque<(EpochStart, WallTime)>,
+    barriers: VecDeque<(EpochStart, BarrierOrigin)>,
     has_ended: bool,
 }
 
@@ -85,9 +76,9 @@ impl BarrierAlignment {
         self.has_new_end || self.all_ended()
     }
 
-    /// An input has delivered a barrier, which a source began at the time `born`.
-    pub(super) fn barrier(&mut self, input: usize, start: EpochStart, born: WallTime) {
-        self.inputs[input].barriers.push_back((start, born));
+    /// An input has delivered a barrier.
+    pub(super) fn barrier(&mut self, input: usize, start: EpochStart, origin: BarrierOrigin) {
+        self.inputs[input].barriers.push_back((start, origin));
     }
 
     pub(super) fn end_input(&mut self, input: usize) {
@@ -110,8 +101,7 @@ impl BarrierAlignment {
         let firsts = self.inputs.iter().filter_map(|input| input.barriers.front().copied());
         let (start, _) = firsts.clone().min_by_key(|(start, _)| start.epoch)?;
         let own = firsts.filter(|(it, _)| it.epoch == start.epoch);
-        let origin =
-            own.map(|(_, born)| BarrierOrigin::unpack(born)).reduce(BarrierOrigin::merge)?;
+        let origin = own.map(|(_, origin)| origin).reduce(BarrierOrigin::merge)?;
         for InputProgress { barriers, .. } in &mut self.inputs {
             while barriers.front().is_some_and(|(it, _)| it.epoch <= start.epoch) {
                 barriers.pop_front();
@@ -134,13 +124,13 @@ mod tests {
     #[test]
     fn an_input_is_blocked_until_the_others_have_delivered_the_barrier_or_ended() {
         let mut alignment = BarrierAlignment::new(3, true);
-        alignment.barrier(0, start(1), BarrierOrigin { at: WallTime(8), is_backlog: true }.pack());
-        alignment.barrier(2, start(1), BarrierOrigin { at: WallTime(5), is_backlog: false }.pack());
+        alignment.barrier(0, start(1), BarrierOrigin { at: WallTime(8), is_backlog: true });
+        alignment.barrier(2, start(1), BarrierOrigin { at: WallTime(5), is_backlog: false });
         assert_eq!(alignment.next_complete::<NoFaults>(), None);
         assert_eq!([0, 1, 2].map(|input| alignment.is_blocked(input)), [true, false, true]);
         alignment.end_input(1);
         assert!(alignment.take_new_end() && !alignment.take_new_end());
-        let origin = BarrierOrigin { at: WallTime(4), is_backlog: true };
+        let origin = BarrierOrigin { at: WallTime(5), is_backlog: true };
         assert_eq!(alignment.next_complete::<NoFaults>(), Some((start(1), origin)));
         assert!(!alignment.is_blocked(0) && !alignment.all_ended());
         assert_eq!(alignment.next_complete::<NoFaults>(), None);
@@ -149,12 +139,12 @@ mod tests {
     #[test]
     fn without_blocking_an_input_can_be_several_epochs_ahead() {
         let mut alignment = BarrierAlignment::new(2, false);
-        (1..=2).for_each(|epoch| alignment.barrier(0, start(epoch), WallTime(0)));
+        let origin = BarrierOrigin { at: WallTime(0), is_backlog: false };
+        (1..=2).for_each(|epoch| alignment.barrier(0, start(epoch), origin));
         assert_eq!((alignment.is_blocked(0), alignment.last_open()), (false, Some(Epoch(2))));
         for epoch in 1..=2 {
             assert_eq!(alignment.next_complete::<NoFaults>(), None);
-            alignment.barrier(1, start(epoch), WallTime(0));
-            let origin = BarrierOrigin { at: WallTime(0), is_backlog: false };
+            alignment.barrier(1, start(epoch), origin);
             assert_eq!(alignment.next_complete::<NoFaults>(), Some((start(epoch), origin)));
         }
         assert_eq!(alignment.last_open(), None);

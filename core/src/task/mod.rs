@@ -593,7 +593,8 @@ impl<F: Faults> Task<F> {
             Item::Barrier(barrier) => {
                 self.gate.channels[input].check_record_count(&self.info.uid, barrier)?;
                 self.latency.observe(barrier.born, world.wall);
-                self.alignment.barrier(input, barrier.start, barrier.born);
+                let origin = BarrierOrigin { at: barrier.born, is_backlog: barrier.is_backlog };
+                self.alignment.barrier(input, barrier.start, origin);
                 self.try_align(world)
             }
             Item::End => {
@@ -649,7 +650,7 @@ impl<F: Faults> Task<F> {
         if F::has(Fault::CommitBeforeRecord) {
             self.logic.committed(start.epoch, &mut world.cx(&mut self.io))?;
         }
-        self.logic.outputs().barrier(start, origin.pack());
+        self.logic.outputs().barrier(start, origin.at, origin.is_backlog);
         self.logic.outputs().observe(Observation::Barrier(start.epoch));
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::backoff::Backoff;
 use crate::effect::Effect;
 use crate::id::Token;
 use crate::limits::{STORE_BACKOFF_MAX, STORE_BACKOFF_MIN, STORE_RETRIES_MAX};
-use crate::request::{Blob, Level, Notice, StoreReply, StoreRequest};
+use crate::request::{Blob, Level, Notice, Ranges, StoreReply, StoreRequest};
 use crate::time::Time;
 
 const BACKOFF: Backoff = Backoff::new(STORE_BACKOFF_MIN, STORE_BACKOFF_MAX);
@@ -29,6 +29,8 @@ pub(super) struct ObjectCall<P> {
 struct OpenCall<P> {
     token: Token,
     request: ObjectCall<P>,
+    /// What is read in place of a whole object.
+    ranges: Option<Ranges>,
     /// How many tries have failed.
     failed: u32,
     /// The time of the next try; none while a try is under way.
@@ -57,7 +59,14 @@ impl<P> ObjectCalls<P> {
     /// Adds a request, which the next [`Self::send`] sends.
     pub(super) fn add(&mut self, token: Token, purpose: P, name: String, bytes: Option<Blob>) {
         let request = ObjectCall { purpose, name, bytes };
-        self.open.push(OpenCall { token, request, failed: 0, due: Some(Time::ZERO) });
+        self.open.push(OpenCall { token, request, ranges: None, failed: 0, due: Some(Time::ZERO) });
+    }
+
+    /// The same for a read of ranges, which has no name.
+    pub(super) fn add_ranges(&mut self, token: Token, purpose: P, ranges: Ranges) {
+        let request = ObjectCall { purpose, name: String::new(), bytes: None };
+        let ranges = Some(ranges);
+        self.open.push(OpenCall { token, request, ranges, failed: 0, due: Some(Time::ZERO) });
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -84,11 +93,13 @@ impl<P> ObjectCalls<P> {
 
     /// Sends the requests that are due.
     pub(super) fn send(&mut self, now: Time, fx: &mut Vec<Effect>) {
-        for OpenCall { token, request: ObjectCall { name, bytes, .. }, due, .. } in &mut self.open {
+        for OpenCall { token, request, ranges, due, .. } in &mut self.open {
             if due.take_if(|due| *due <= now).is_some() {
-                let request = match bytes {
-                    Some(bytes) => StoreRequest::Put { name: name.clone(), bytes: bytes.clone() },
-                    None => StoreRequest::Get { name: name.clone() },
+                let name = request.name.clone();
+                let request = match (&request.bytes, ranges) {
+                    (Some(bytes), _) => StoreRequest::Put { name, bytes: bytes.clone() },
+                    (None, Some(ranges)) => StoreRequest::ReadRanges(ranges.clone()),
+                    (None, None) => StoreRequest::Get { name },
                 };
                 fx.push(Effect::Store { token: *token, request });
             }
@@ -105,7 +116,7 @@ impl<P> ObjectCalls<P> {
         fx: &mut Vec<Effect>,
     ) -> Option<ObjectCall<P>> {
         let at = self.open.iter().position(|open| open.token == token)?;
-        let OpenCall { request, failed, .. } = self.open.remove(at);
+        let OpenCall { request, ranges, failed, .. } = self.open.remove(at);
         let StoreReply::Failed { reason, retriable: true } = reply else { return Some(request) };
         let failed = failed.saturating_add(1);
         if failed == STORE_RETRIES_MAX {
@@ -118,7 +129,7 @@ impl<P> ObjectCalls<P> {
             fx.push(Effect::Notice(Notice { level: Level::Warning, text }));
         }
         let due = Some(now + BACKOFF.pause(failed));
-        self.open.push(OpenCall { token: next_token(), request, failed, due });
+        self.open.push(OpenCall { token: next_token(), request, ranges, failed, due });
         None
     }
 }

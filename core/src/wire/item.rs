@@ -4,8 +4,8 @@
 //! * batch: the records, unchanged
 //! * watermark: 8 bytes
 //! * barrier: the epoch (8 bytes), the base epoch (1 byte that is 1 if there is one, then 8 bytes),
-//!   whether the app stops (1 byte), the number of records before the barrier (8 bytes), and when
-//!   the first source sent it (8 bytes)
+//!   whether the app stops (1 byte), the number of records before the barrier (8 bytes), when the
+//!   first source sent it (8 bytes), and whether a source is in its backlog (1 byte)
 //! * all others: empty
 
 use alloc::vec::Vec;
@@ -19,7 +19,7 @@ use crate::message::{Barrier, EpochStart, Item};
 use crate::time::{EventTime, WallTime};
 use crate::wire::frame::{CONTROL_BYTES_MAX, FrameError, FrameHeader, FrameKind, encode};
 
-const BARRIER_BYTES: usize = 34;
+const BARRIER_BYTES: usize = 35;
 const _: () = assert!(BARRIER_BYTES <= CONTROL_BYTES_MAX);
 
 /// Why an intact frame is not a valid item: its sender does not follow the format.
@@ -182,7 +182,8 @@ fn barrier_bytes(barrier: &Barrier) -> [u8; BARRIER_BYTES] {
     bytes[9..17].copy_from_slice(&base.map_or(0, |base| base.0).to_le_bytes());
     bytes[17] = u8::from(stop);
     bytes[18..26].copy_from_slice(&barrier.records.to_le_bytes());
-    bytes[26..].copy_from_slice(&barrier.born.0.to_le_bytes());
+    bytes[26..34].copy_from_slice(&barrier.born.0.to_le_bytes());
+    bytes[34] = u8::from(barrier.is_backlog);
     bytes
 }
 
@@ -196,7 +197,8 @@ fn barrier_of(input: &mut &[u8]) -> Result<Barrier, Malformed> {
     let stop = bool::decode(input)?;
     let records = u64::decode(input)?;
     let born = WallTime(i64::decode(input)?);
-    Ok(Barrier { start: EpochStart { epoch, base, stop }, records, born })
+    let is_backlog = bool::decode(input)?;
+    Ok(Barrier { start: EpochStart { epoch, base, stop }, records, born, is_backlog })
 }
 
 #[cfg(test)]
@@ -210,7 +212,7 @@ mod tests {
 
     fn any_item() -> impl Strategy<Value = Item> {
         let batch = (prop::collection::vec(any::<(i64, u32)>(), 0..20), any::<bool>());
-        let epochs = (any::<u64>(), any::<Option<u64>>(), any::<bool>(), any::<(u64, i64)>());
+        let epochs = (any::<u64>(), any::<Option<u64>>(), any::<bool>(), any::<(u64, i64, bool)>());
         prop_oneof![
             batch.prop_map(|(records, timed)| {
                 let mut batch = Batch::new(Vec::new(), timed);
@@ -221,9 +223,9 @@ mod tests {
             }),
             any::<i64>().prop_map(|at| Item::Watermark(EventTime(at))),
             Just(Item::Loaded),
-            epochs.prop_map(|(epoch, base, stop, (records, born))| {
+            epochs.prop_map(|(epoch, base, stop, (records, born, is_backlog))| {
                 let start = EpochStart { epoch: Epoch(epoch), base: base.map(Epoch), stop };
-                Item::Barrier(Barrier { start, records, born: WallTime(born) })
+                Item::Barrier(Barrier { start, records, born: WallTime(born), is_backlog })
             }),
             Just(Item::End),
         ]
@@ -259,7 +261,8 @@ mod tests {
         let batch = FrameHeader { count: 4, ..batch };
         assert_eq!(item(batch, b"abc"), ItemError::Count { count: 4, bytes: 3 });
         let start = EpochStart { epoch: Epoch(2), base: None, stop: false };
-        let mut bytes = barrier_bytes(&Barrier { start, records: 0, born: WallTime(0) });
+        let mut bytes =
+            barrier_bytes(&Barrier { start, records: 0, born: WallTime(0), is_backlog: false });
         let barrier = header(FrameKind::Barrier);
         let epochs = ItemError::Epoch { barrier: Epoch(2), frame: Epoch(1) };
         assert_eq!(item(barrier, &bytes), epochs);

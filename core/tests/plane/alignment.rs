@@ -278,7 +278,10 @@ fn a_wrong_count_fails_the_task_loudly() {
         let mut rig = plane().task("tag", 1);
         rig.batch::<u64>(0, &[(0, 1)]);
         let start = EpochStart { epoch: Epoch(1), base: None, stop: false };
-        rig.item(0, Item::Barrier(Barrier { start, records, born: WallTime(0) }));
+        rig.item(
+            0,
+            Item::Barrier(Barrier { start, records, born: WallTime(0), is_backlog: false }),
+        );
         rig.settle();
         let reason = rig.failed.expect("failed");
         for word in ["tag", "got 1 records", &format!("{records} were sent"), "epoch 1"] {

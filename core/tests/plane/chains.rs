@@ -354,7 +354,7 @@ fn no_full_snapshot_is_written_between_two_versions_of_a_job() {
         assert_eq!(change_all(&mut rig, epoch), epoch as usize);
     }
     let start = EpochStart { epoch: Epoch(longest + 1), base: Some(Epoch(longest)), stop: true };
-    rig.item(0, Item::Barrier(Barrier { start, records: 0, born: WallTime(0) }));
+    rig.item(0, Item::Barrier(Barrier { start, records: 0, born: WallTime(0), is_backlog: false }));
     rig.settle();
     assert_eq!(rig.snapshots[&(longest + 1)].chain.len(), SNAPSHOT_CHAIN_MAX);
     let mut next = sums().start("s", 1, restore(longest + 1, &[&rig]));

@@ -104,7 +104,7 @@ pub(crate) fn epoch(rig: &mut Rig, epoch: u64) -> TaskSnapshot {
 /// What the barrier of a first epoch says.
 fn is_backlog(rig: &mut Rig) -> bool {
     epoch(rig, 1);
-    rig.out.iter().any(|(_, item)| matches!(item, Item::Barrier(it) if it.born.0 & 1 == 1))
+    rig.out.iter().any(|(_, item)| matches!(item, Item::Barrier(it) if it.is_backlog))
 }
 
 /// The last watermark that was sent, in seconds after the first record.

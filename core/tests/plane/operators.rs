@@ -181,7 +181,7 @@ fn a_timer_that_is_due_after_the_last_barrier_fires_when_the_app_goes_on() {
     let mut rig = plane.task("sums", 1);
     rig.batch::<u64>(0, &[(0, 1_000)]);
     let start = EpochStart { epoch: Epoch(1), base: None, stop: true };
-    rig.item(0, Item::Barrier(Barrier { start, records: 1, born: WallTime(0) }));
+    rig.item(0, Item::Barrier(Barrier { start, records: 1, born: WallTime(0), is_backlog: false }));
     assert_eq!(out(&mut rig), [(0, 1_000)]);
     rig.committed(1);
     rig.wall = WallTime(5_000);

@@ -465,7 +465,7 @@ fn a_wall_timer_that_is_due_after_the_last_barrier_waits_for_the_next_start() {
     let mut rig = plane.task("p", 1);
     rig.batch::<Order>(0, &[(0, (1, vec![(8, 50)], false))]);
     let start = EpochStart { epoch: Epoch(1), base: None, stop: true };
-    rig.item(0, Item::Barrier(Barrier { start, records: 1, born: WallTime(0) }));
+    rig.item(0, Item::Barrier(Barrier { start, records: 1, born: WallTime(0), is_backlog: false }));
     rig.settle();
     rig.wall = WallTime(60);
     rig.settle();

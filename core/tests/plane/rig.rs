@@ -416,13 +416,19 @@ impl Rig {
         }
         let records = std::mem::take(&mut self.sent[channel as usize]);
         let start = EpochStart { epoch: Epoch(epoch), base: base.map(Epoch), stop: false };
-        self.item(channel, Item::Barrier(Barrier { start, records, born: WallTime(0) }));
+        self.item(
+            channel,
+            Item::Barrier(Barrier { start, records, born: WallTime(0), is_backlog: false }),
+        );
     }
 
     pub(crate) fn stop(&mut self, channel: u32, epoch: u64) {
         let start = EpochStart { epoch: Epoch(epoch), base: None, stop: true };
         let records = self.sent[channel as usize];
-        self.item(channel, Item::Barrier(Barrier { start, records, born: WallTime(0) }));
+        self.item(
+            channel,
+            Item::Barrier(Barrier { start, records, born: WallTime(0), is_backlog: false }),
+        );
     }
 
     pub(crate) fn item(&mut self, channel: u32, item: Item) {
@@ -596,7 +602,7 @@ impl Rig {
                 assert_eq!(before, None, "{name} is written once");
                 StoreReply::Done
             }
-            StoreRequest::Get { .. } if self.unread > 0 => {
+            StoreRequest::Get { .. } | StoreRequest::ReadRanges(_) if self.unread > 0 => {
                 self.unread -= 1;
                 StoreReply::Failed { reason: "it is busy".to_owned(), retriable: true }
             }
@@ -606,7 +612,9 @@ impl Rig {
                 self.deleted.extend([self.store.remove_entry(&name).expect("it is stored")]);
                 StoreReply::Done
             }
-            get @ StoreRequest::Get { .. } => get.perform(&mut self.store),
+            get @ (StoreRequest::Get { .. } | StoreRequest::ReadRanges(_)) => {
+                get.perform(&mut self.store)
+            }
             other => panic!("{other:?}"),
         };
         let mut effects = Vec::new();

@@ -391,7 +391,8 @@ fn with_more_senders(after_barrier: Option<Item>) -> (Rig, bool) {
     rig.place(1, 1, placement(1));
     rig.run(1);
     let start = EpochStart { epoch: Epoch(1), base: None, stop: true };
-    let barrier = Item::Barrier(Barrier { start, records: 0, born: WallTime(0) });
+    let barrier =
+        Item::Barrier(Barrier { start, records: 0, born: WallTime(0), is_backlog: false });
     rig.receive(0, 1, Item::Watermark(EventTime(5)));
     let channel = ChannelId { edge: 0, from: 0, to: 0 };
     rig.say(Message::Item { channel, attempt: attempt(1), item: barrier });

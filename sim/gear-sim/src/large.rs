@@ -49,7 +49,7 @@ pub(crate) fn fails_page() -> bool {
 /// Damages some answers to reads of ranges, unless they go past the cache.
 pub(crate) fn damage(request: &StoreRequest, reply: &mut StoreReply) {
     if let StoreReply::Bytes(bytes) = reply
-        && Ranges::of(request).is_some_and(|ranges| !ranges.is_uncached)
+        && matches!(request, StoreRequest::ReadRanges(Ranges { is_uncached: false, .. }))
         && let Some(drawn) = draw().filter(|drawn| drawn.is_multiple_of(DAMAGED_ONE_IN))
     {
         let place = (drawn >> u32::BITS) as usize % bytes.len();

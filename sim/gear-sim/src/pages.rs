@@ -39,7 +39,7 @@ impl BlockingRanges for Lent {
             if *has_faults && fails_page() {
                 return StoreReply::Failed { reason: OUTAGE.into(), retriable: true };
             }
-            store.perform(&StoreRequest::Get { name: ranges.name() })
+            store.perform(&StoreRequest::ReadRanges(ranges))
         })
     }
 }

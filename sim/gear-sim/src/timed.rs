@@ -106,7 +106,7 @@ impl Guard for Timed<'_> {
         Some(self.began + Self::spent())
     }
 
-    fn reads_ranges(&self) -> bool {
+    fn spills_state(&self) -> bool {
         true
     }
 

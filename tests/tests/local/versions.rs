@@ -11,8 +11,11 @@ use gear_tests::{repository_files, root};
 const DIGESTED: (u16, u64) = (16, 0xff7b_f09a_77fa_4701);
 
 /// Types outside of `core` that a node and the processes of jobs exchange.
-const OF_CHILDREN: [&str; 2] =
-    ["node/src/job/process/protocol.rs", "node/src/runtime/drivers/transport.rs"];
+const OF_CHILDREN: [&str; 3] = [
+    "node/src/job/process/ports.rs",
+    "node/src/job/process/protocol.rs",
+    "node/src/runtime/drivers/transport.rs",
+];
 
 /// The definitions of all types in `core` and in [`OF_CHILDREN`] that are decoded from bytes, by
 /// file and text. Comments and other parts that do not change the bytes are left out.

@@ -126,13 +126,13 @@ pub trait Guard {
         None
     }
 
-    /// True if the driver's checkpoint store answers [`Ranges`](crate::request::Ranges). Only then
-    /// can the state of a task be larger than its memory.
-    fn reads_ranges(&self) -> bool {
+    /// True if a task moves its state to the checkpoint store when that is large, or when memory is
+    /// short. Otherwise it does so only if its snapshot is of that kind.
+    fn spills_state(&self) -> bool {
         false
     }
 
-    /// How it reads them while the task waits. Without that, large keys are loaded as a whole.
+    /// How it reads ranges of objects while the task waits. Without that, large keys are loaded as a whole.
     fn blocking_ranges(&self) -> Option<Arc<dyn BlockingRanges>> {
         None
     }

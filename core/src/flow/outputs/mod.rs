@@ -489,12 +489,13 @@ impl Outputs {
         }
     }
 
-    /// Sends the barrier after what was emitted; `born` is when a source began it.
-    pub fn barrier(&mut self, start: EpochStart, born: WallTime) {
+    /// Sends a [`Barrier`] with these fields after what was emitted.
+    pub fn barrier(&mut self, start: EpochStart, born: WallTime, is_backlog: bool) {
         self.flush();
         for slot in 0..self.channels.len() {
             let records = core::mem::take(&mut self.channels[slot].records);
-            self.ready.push_back((slot, Item::Barrier(Barrier { start, records, born })));
+            self.ready
+                .push_back((slot, Item::Barrier(Barrier { start, records, born, is_backlog })));
         }
     }
 

@@ -170,7 +170,7 @@ impl SourceState {
             }
             let mut tree = ExternalReader::open(bytes, 0, u64::MAX).map_err(|it| it.to_string())?;
             while let Some(ranges) = tree.request() {
-                let bytes = match (StoreRequest::Get { name: ranges.name() }).perform(objects) {
+                let bytes = match StoreRequest::ReadRanges(ranges).perform(objects) {
                     StoreReply::Bytes(bytes) => bytes,
                     other => return Err(other.to_string()),
                 };

@@ -135,7 +135,7 @@ impl<F: Faults> World<F> {
                 flow.epoch += 1;
                 let start = EpochStart { epoch: Epoch(flow.epoch), base: None, stop: false };
                 let records = core::mem::take(&mut flow.records);
-                (Item::Barrier(Barrier { start, records, born: WallTime(0) }), 0)
+                (Item::Barrier(Barrier { start, records, born: WallTime(0), is_backlog: false }), 0)
             }
             1 => (Item::Watermark(EventTime(number as i64)), 0),
             _ => {

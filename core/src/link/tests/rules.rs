@@ -117,7 +117,7 @@ fn opened() -> Link<NoFaults> {
 
 fn barrier(epoch: u64) -> Item {
     let start = EpochStart { epoch: Epoch(epoch), base: None, stop: false };
-    Item::Barrier(Barrier { start, records: 0, born: WallTime(0) })
+    Item::Barrier(Barrier { start, records: 0, born: WallTime(0), is_backlog: false })
 }
 
 #[test]

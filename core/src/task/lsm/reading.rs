@@ -40,7 +40,7 @@ impl SstFetch {
 
     pub(super) fn start(&mut self, read: SstRead, token: impl FnOnce() -> Token) {
         match read.ranges(self.failures > 0) {
-            Some(ranges) => self.requests.add(token(), (), ranges.name(), None),
+            Some(ranges) => self.requests.add_ranges(token(), (), ranges),
             None => self.reply = Some(Ok(Vec::new())),
         }
         self.read = Some(read);

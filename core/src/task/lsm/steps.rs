@@ -96,7 +96,7 @@ impl<F: Faults> Task<F> {
         }
     }
 
-    /// The task's driver reads ranges, so its state may change to an LSM tree.
+    /// Lets the state change to an LSM tree.
     pub(crate) const fn allow_lsm(&mut self) {
         self.large.is_allowed = true;
     }

@@ -27,7 +27,7 @@ impl Lent {
 impl BlockingRanges for Lent {
     fn read(&self, ranges: Ranges) -> StoreReply {
         READS.set(READS.get() + 1);
-        let request = StoreRequest::Get { name: ranges.name() };
+        let request = StoreRequest::ReadRanges(ranges);
         let wrong = REPLY.with_borrow(Clone::clone);
         wrong.unwrap_or_else(|| OBJECTS.with_borrow_mut(|objects| request.perform(objects)))
     }

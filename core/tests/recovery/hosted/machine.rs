@@ -405,6 +405,9 @@ impl Machine {
             | StoreRequest::Get { name }
             | StoreRequest::List { prefix: name }
             | StoreRequest::Delete { name } => *name = whole(name, reads),
+            StoreRequest::ReadRanges(read) => {
+                read.objects.iter_mut().for_each(|it| it.name = whole(&it.name, false));
+            }
             StoreRequest::Copy { from, to } => {
                 (*from, *to) = (whole(from, true), whole(to, false));
             }

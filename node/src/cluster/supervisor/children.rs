@@ -38,12 +38,11 @@ use crate::cluster::logs::LogWriter;
 use crate::cluster::os::advice;
 use crate::cluster::security::own::KnownExpiry;
 use crate::cluster::supervisor::FoundStore;
-use crate::job::process::ports::{JOB_PORTS, JobPorts};
+use crate::job::process::ports::JobPorts;
 use crate::job::process::protocol::{FromChild, Launch, NO_WORKER, ToChild, read, write};
 use crate::runtime::advice::for_cluster;
 use crate::runtime::drivers::CHILD;
-use crate::runtime::drivers::store::CACHE_FOLDER;
-use crate::runtime::drivers::transport::{SHARED_MEMORY, TransportConfig};
+use crate::runtime::drivers::transport::TransportConfig;
 
 /// After these words, the reason why a process has ended quotes its log. The dashboard finds them.
 const LOG_FOLLOWS: &str = "the end of its log: ";
@@ -367,7 +366,9 @@ impl ChildConfig {
             incarnation: Incarnation(crate::cluster::security::draw()),
             masters,
             checkpoints: self.checkpoints.clone(),
-            bind: self.ports.host.clone(),
+            ports: self.ports.clone(),
+            shared_memory: self.shared_memory,
+            cache: self.cache.clone().into(),
             wiring: self.transport_config.clone(),
             log: self.log.clone(),
         }
@@ -449,12 +450,7 @@ async fn spawn(
         let mut program = Program::new(binary);
         program.arg0(title).env_clear().env(CHILD, "1").process_group(0).kill_on_drop(true);
         program.envs(environment::of_process(&config.checkpoints));
-        program.env(CACHE_FOLDER, &config.cache);
-        program.envs(config.ports.range.map(|range| (JOB_PORTS, range.to_string())));
         program.stdin(input.try_clone()?).stdout(Stdio::piped()).stderr(Stdio::piped());
-        if !config.shared_memory {
-            program.env(SHARED_MEMORY, "off");
-        }
         match program.spawn() {
             // Another child was forked while the binary was being written, and still has the file
             // open.

@@ -8,12 +8,10 @@ use std::str::FromStr;
 use gear_core::compat::{Reason, ReasonKind};
 use gear_core::control::Address;
 use gear_net::Transport;
-
-/// With this environment variable, a node tells its processes their range of ports.
-pub(crate) const JOB_PORTS: &str = "GEAR_JOB_PORTS";
+use serde::{Deserialize, Serialize};
 
 /// A range of TCP ports, including both ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PortRange {
     first: u16,
     last: u16,
@@ -53,7 +51,7 @@ impl fmt::Display for PortRange {
 }
 
 /// Where a process of a job listens.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct JobPorts {
     /// The host to bind, an IPv6 address in brackets.
     pub(crate) host: String,
@@ -62,12 +60,6 @@ pub(crate) struct JobPorts {
 }
 
 impl JobPorts {
-    /// The ports that the node has given to this process.
-    pub(super) fn of_process(host: String) -> Result<Self, String> {
-        let range = std::env::var(JOB_PORTS).ok().map(|text| text.parse()).transpose();
-        Ok(Self { host, range: range.map_err(|reason| format!("{JOB_PORTS}: {reason}"))? })
-    }
-
     /// Listens at a free port.
     pub(crate) async fn listen<T: Transport>(&self, transport: &T) -> io::Result<T::Listener> {
         let at = |port: u16| Address(format!("{}:{port}", self.host));

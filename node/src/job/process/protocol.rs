@@ -9,6 +9,7 @@
 //! [`VERSIONS`]: gear_core::link::handshake::VERSIONS
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io;
 
 use gear_core::control::{Address, LaunchOrder};
@@ -19,6 +20,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
+use super::ports::JobPorts;
 use crate::runtime::drivers::transport::TransportConfig;
 
 /// The exit code of a child that cannot read what its worker sends, or whose worker is gone.
@@ -73,8 +75,12 @@ pub(crate) struct Launch {
     pub(crate) masters: BTreeMap<NodeId, Address>,
     /// The URL of the checkpoint store.
     pub(crate) checkpoints: String,
-    /// The host at which it listens.
-    pub(crate) bind: String,
+    /// Where it listens.
+    pub(crate) ports: JobPorts,
+    /// False if an executor must not share memory.
+    pub(crate) shared_memory: bool,
+    /// The folder in which it keeps copies of its state. A path need not be text.
+    pub(crate) cache: OsString,
     /// Its transport configuration.
     pub(crate) wiring: TransportConfig,
     /// The filter for its log.

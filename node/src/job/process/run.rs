@@ -213,15 +213,15 @@ fn run_role(
     // All processes of an app write to its output, and an app that replaces it has the same state.
     let registry = Registry::of(&job).owned_by(format!("{}, {}", launch.checkpoints, spec.state));
     let objects = store.app(&spec.state);
-    let store = RemoteStore::new(services.handle().clone(), &store, &spec.state);
+    let cache = Some(launch.cache.into());
+    let store = RemoteStore::new(services.handle().clone(), &store, &spec.state, cache);
     let io = IoThread::start(registry.clone())
         .map_err(|error| format!("a thread cannot be started: {error}"))?;
-    let Launch { order, cluster, incarnation, masters, bind, wiring, .. } = launch;
-    let at = JobPorts::of_process(bind)?;
+    let Launch { order, cluster, incarnation, masters, ports: at, wiring, .. } = launch;
     let guard = WatchedGuard::new();
     // An app master exchanges no records.
     let is_executor = matches!(order.process.role, Role::Executor(_));
-    let folder = if is_executor { shared_folder() } else { None };
+    let folder = if is_executor && launch.shared_memory { shared_folder() } else { None };
     let run = ProcessDrivers { wiring, folder, at, store, io, guard };
     match order.process.role {
         Role::AppMaster(term) => {

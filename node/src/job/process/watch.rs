@@ -139,7 +139,7 @@ impl Guard for WatchedGuard {
         Some(self.clock.now())
     }
 
-    fn reads_ranges(&self) -> bool {
+    fn spills_state(&self) -> bool {
         true
     }
 

@@ -27,7 +27,7 @@ impl Store {
 
 impl BlockingRanges for Store {
     fn read(&self, ranges: Ranges) -> StoreReply {
-        StoreRequest::Get { name: ranges.name() }.perform(&mut self.objects())
+        StoreRequest::ReadRanges(ranges).perform(&mut self.objects())
     }
 }
 

@@ -92,7 +92,7 @@ impl Guard for TimedGuard {
         Some(clock::now())
     }
 
-    fn reads_ranges(&self) -> bool {
+    fn spills_state(&self) -> bool {
         true
     }
 

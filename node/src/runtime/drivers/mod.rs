@@ -24,7 +24,7 @@ use tokio::sync::oneshot;
 
 use crate::runtime::advice::for_cluster;
 use requests::ServiceRequests;
-use store::{CACHE_FOLDER, CheckpointStore, JobStore};
+use store::{CheckpointStore, JobStore};
 
 /// The files of a job, and the clients of its drivers, for one thread.
 pub(crate) fn files(registry: &Registry) -> AnyFiles {
@@ -53,8 +53,13 @@ pub(crate) struct RemoteStore {
 
 impl RemoteStore {
     /// The store of the app whose folder has the name `state`.
-    pub(crate) fn new(runtime: Handle, store: &CheckpointStore, state: &str) -> Self {
-        let own = store.running_app(state, std::env::var_os(CACHE_FOLDER).map(Into::into));
+    pub(crate) fn new(
+        runtime: Handle,
+        store: &CheckpointStore,
+        state: &str,
+        cache: Option<std::path::PathBuf>,
+    ) -> Self {
+        let own = store.running_app(state, cache);
         Self { runtime, own, all: store.apps(), state: state.into() }
     }
 }
@@ -188,8 +193,8 @@ mod tests {
         let folder = TempDir::new().expect("there is a folder");
         let store = CheckpointStore::open(&CheckpointStore::url_of(folder.path()));
         let store = store.expect("it can be opened");
-        let [old, new] =
-            ["app-1", "app-2"].map(|state| RemoteStore::new(Handle::current(), &store, state));
+        let [old, new] = ["app-1", "app-2"]
+            .map(|state| RemoteStore::new(Handle::current(), &store, state, None));
         let bytes = Blob::from(b"123456789".to_vec());
         let put = StoreRequest::Put { name: "savepoints/a/state/x".into(), bytes };
         assert_eq!(old.perform(put).await, StoreReply::Done);

@@ -16,16 +16,8 @@ pub(crate) type ProcessTransport = Shared<Network>;
 /// The part of the transport that reaches other machines.
 type Network = Either<Sockets, Tls<Sockets>>;
 
-/// If this environment variable is `off`, an executor does not share memory. Nodes set it for their
-/// executors.
-pub(crate) const SHARED_MEMORY: &str = "GEAR_SHARED_MEMORY";
-
-/// The folder in which an executor finds those with which it shares memory; none if it must not
-/// share memory, or cannot.
+/// The folder in which an executor finds those with which it shares memory; none if it cannot.
 pub(crate) fn shared_folder() -> Option<Folder> {
-    if std::env::var_os(SHARED_MEMORY).is_some_and(|it| it == "off") {
-        return None;
-    }
     let folder = Folder::of_user();
     if let Err(error) = &folder {
         let text = "this process uses TCP also on its own machine, because it cannot share memory";

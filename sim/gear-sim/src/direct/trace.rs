@@ -57,6 +57,12 @@ pub(crate) fn request_to_store(trace: &mut Trace, request: &StoreRequest) {
         StoreRequest::Get { name } | StoreRequest::Delete { name } => {
             trace.bytes(name.as_bytes());
         }
+        StoreRequest::ReadRanges(read) => {
+            for object in &read.objects {
+                trace.bytes(object.name.as_bytes());
+                object.ranges.iter().for_each(|it| trace.bytes(&it.start.to_le_bytes()));
+            }
+        }
         StoreRequest::List { prefix } => trace.bytes(prefix.as_bytes()),
         StoreRequest::Copy { from, to } => {
             trace.bytes(from.as_bytes());

@@ -111,6 +111,7 @@ fn perform(folder: &Path, request: StoreRequest) -> StoreReply {
             _ => StoreReply::Done,
         },
         StoreRequest::Copy { from, to } => panic!("unexpected copy of {from} to {to}"),
+        StoreRequest::ReadRanges(_) => panic!("unexpected read of ranges"),
     }
 }
 

@@ -81,7 +81,7 @@ impl Rig {
     }
 
     fn reply(&mut self, ranges: Option<crate::request::Ranges>) -> Vec<u8> {
-        match ranges.map(|it| StoreRequest::Get { name: it.name() }.perform(&mut self.store)) {
+        match ranges.map(|it| StoreRequest::ReadRanges(it).perform(&mut self.store)) {
             Some(StoreReply::Bytes(bytes)) => bytes,
             None => Vec::new(),
             Some(other) => panic!("{other}"),

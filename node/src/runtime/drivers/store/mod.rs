@@ -12,7 +12,6 @@ use futures_util::future::BoxFuture;
 use gear_connectors::internal::durable;
 use gear_connectors::objects::{describe, is_too_large, is_undecided};
 use gear_core::effect::{Blob, StoreReply, StoreRequest};
-use gear_core::request::Ranges;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
 use object_store::prefix::PrefixStore;
@@ -34,7 +33,7 @@ mod tests;
 
 #[cfg(feature = "server")]
 pub(crate) use cloud::environment;
-pub(crate) use ranges::{CACHE_FOLDER, CACHE_NAME, JobStore};
+pub(crate) use ranges::{CACHE_NAME, JobStore};
 
 /// How long the probe waits for a store that does not answer. It is short, because a user is
 /// waiting for the result.
@@ -432,10 +431,8 @@ fn attempt_boxed(
 }
 
 async fn attempt(store: &dyn ObjectStore, request: StoreRequest) -> Result<StoreReply, Error> {
-    if let Some(read) = Ranges::of(&request) {
-        return Ok(ranges::remote::read(store, read).await);
-    }
     match request {
+        StoreRequest::ReadRanges(read) => Ok(ranges::remote::read(store, read).await),
         StoreRequest::Put { name, bytes } => put(store, &name, bytes, PutMode::Overwrite).await,
         StoreRequest::Create { name, bytes } => put(store, &name, bytes, PutMode::Create).await,
         StoreRequest::Get { name } => match get(store, &name).await {

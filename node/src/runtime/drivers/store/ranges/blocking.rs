@@ -29,10 +29,10 @@ impl JobStore {
 
 impl Blocking {
     /// Asks the store again and again, until it answers or the deadline has passed.
-    fn wait_for_store(&self, name: &str) -> StoreReply {
+    fn wait_for_store(&self, ranges: &Ranges) -> StoreReply {
         let (began, mut failure) = (Instant::now(), None);
         while let Some(left) = self.deadline.checked_sub(began.elapsed()) {
-            let (store, request) = (self.store.clone(), StoreRequest::Get { name: name.into() });
+            let (store, request) = (self.store.clone(), StoreRequest::ReadRanges(ranges.clone()));
             let (sender, reply) = mpsc::channel();
             let read = self.runtime.spawn(async move { sender.send(store.perform(request).await) });
             match reply.recv_timeout(left) {
@@ -69,7 +69,7 @@ impl BlockingRanges for Blocking {
         if !answer.read.is_uncached && files.is_some_and(|it| it.fill(&mut answer).is_empty()) {
             return StoreReply::Bytes(answer.bytes);
         }
-        self.wait_for_store(&answer.read.name())
+        self.wait_for_store(&answer.read)
     }
 
     fn unwind(&self) -> ! {

@@ -24,8 +24,6 @@ use crate::runtime::drivers::allocator;
 use cache::Cache;
 use files::OpenFiles;
 
-/// This environment variable names the cache folder. Nodes set it for the processes of jobs.
-pub(crate) const CACHE_FOLDER: &str = "GEAR_STATE_CACHE";
 /// The name of the cache folder, in the data folder of a node or the state folder of a job.
 pub(crate) const CACHE_NAME: &str = "state-cache";
 
@@ -89,25 +87,22 @@ impl JobStore {
         if let Parts::Cached(cache) = &self.parts {
             cache.keep_tidy();
         }
-        let read = Ranges::of(&request);
-        if read.is_some() || matches!(&request, StoreRequest::Put { name, .. } if is_sst_file(name))
-        {
+        let is_sst = matches!(&request, StoreRequest::Put { name, .. } if is_sst_file(name));
+        if is_sst || matches!(request, StoreRequest::ReadRanges(_)) {
             allocator::trim_soon();
         }
-        match (read, &self.parts, &request) {
-            (Some(read), Parts::InPlace(files), _) => read_in_place(files, read).await,
-            (Some(read), Parts::Cached(cache), _) => cache.read(read).await,
-            (None, Parts::Cached(cache), StoreRequest::Put { name, bytes })
-                if is_sst_file(name) =>
-            {
-                let (name, bytes) = (name.clone(), bytes.clone());
+        match (request, &self.parts) {
+            (StoreRequest::ReadRanges(read), Parts::InPlace(it)) => read_in_place(it, read).await,
+            (StoreRequest::ReadRanges(read), Parts::Cached(cache)) => cache.read(read).await,
+            (StoreRequest::Put { name, bytes }, Parts::Cached(cache)) if is_sst => {
+                let request = StoreRequest::Put { name: name.clone(), bytes: bytes.clone() };
                 let reply = perform_for_job(&*self.objects, request).await;
                 if reply == StoreReply::Done {
                     cache.keep(name, bytes).await;
                 }
                 reply
             }
-            _ => perform_for_job(&*self.objects, request).await,
+            (request, _) => perform_for_job(&*self.objects, request).await,
         }
     }
 

@@ -121,9 +121,7 @@ impl Part {
 }
 
 fn request(objects: Vec<ObjectRanges>, is_uncached: bool) -> StoreRequest {
-    let mut read = Ranges::default();
-    (read.objects, read.is_uncached) = (objects, is_uncached);
-    StoreRequest::Get { name: read.name() }
+    StoreRequest::ReadRanges(Ranges { objects, is_uncached })
 }
 
 /// A store on the network, and a node's cache of it.
@@ -369,7 +367,7 @@ async fn a_waiting_thread_reads_a_copy_and_otherwise_outlasts_an_outage_until_it
     let (node, part) = (Node::new(), Part::new(1, 100));
     let read = |deadline| {
         let store = node.start().0.blocking(&tokio::runtime::Handle::current(), deadline);
-        let ranges = Ranges::of(&request(vec![part.ranges(Some(3..9))], false)).unwrap();
+        let ranges = Ranges { objects: vec![part.ranges(Some(3..9))], is_uncached: false };
         tokio::task::spawn_blocking(move || store.read(ranges))
     };
     let right = StoreReply::Bytes(part.bytes[3..9].to_vec());
