@@ -12,8 +12,7 @@ use alloc::vec::Vec;
 use super::request::inherited;
 use super::{ChangeRequest, Versions};
 use crate::collect::CollectMap;
-use crate::compat::JobArguments;
-use crate::control::{AppOutcome, AppSpec, AppStatus, DesiredState};
+use crate::control::{AppOutcome, AppSpec, AppStatus, DesiredState, JobArguments};
 use crate::dag::Graph;
 
 /// What a user declares.

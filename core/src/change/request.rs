@@ -6,8 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{ChangeRefusal, Versions};
-use crate::compat::JobArguments;
-use crate::control::{AppSpec, AppStatus, ExecutorRange};
+use crate::control::{AppSpec, AppStatus, ExecutorRange, JobArguments};
 use crate::id::AppId;
 
 /// A change that a user asks for. What is not given stays as it is.

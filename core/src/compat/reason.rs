@@ -3,7 +3,7 @@
 use alloc::string::{String, ToString};
 use core::fmt;
 
-use super::DROP_STATE;
+use crate::control::DROP_STATE;
 
 /// How the text of [`ReasonKind::NodeNotReady`] begins.
 pub const NOT_READY: &str = "this node cannot run processes now: ";

@@ -4,6 +4,7 @@
 //! until this is done. They may be lost, and may arrive twice or out of order. No message here is
 //! an event that would be lost for good.
 
+mod arguments;
 mod autoscaling;
 mod earlier;
 pub(crate) mod health;
@@ -18,6 +19,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+pub use arguments::{AUTOSCALE, DROP_STATE, JobArguments};
 pub(crate) use autoscaling::ScalingAllowance;
 pub use autoscaling::{AutoscaledApp, AutoscalingStatus, Decision, Demand, ExecutorRange};
 pub(crate) use earlier::{EarlierVersions, FoundEpoch};

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use gear_core::compat::{DROP_STATE, Reason, Remedy};
+use gear_core::compat::{Reason, Remedy};
+use gear_core::control::DROP_STATE;
 use serde::Serialize;
 
 use super::apps::{AppName, dated, look_until, may_pass, past, path};

@@ -7,8 +7,7 @@ use alloc::vec::Vec;
 
 use super::prepare::runs_on;
 use super::room::FreeRoom;
-use crate::compat::JobArguments;
-use crate::control::{AppOutcome, AppSpec, DesiredState, Reply};
+use crate::control::{AppOutcome, AppSpec, DesiredState, JobArguments, Reply};
 use crate::crdt::Max;
 use crate::fault::{Fault, Faults};
 use crate::id::{AppId, RequestId};

@@ -1,7 +1,6 @@
 //! Keeps two apps of one job from writing to the same table or topic.
 
-use gear_core::compat::JobArguments;
-use gear_core::control::{AppSpec, AppStatus};
+use gear_core::control::{AppSpec, AppStatus, JobArguments};
 
 use crate::cluster::api::Api;
 use crate::cluster::types::errors::Problem;

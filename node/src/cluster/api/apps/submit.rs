@@ -5,8 +5,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use gear_core::compat::JobArguments;
-use gear_core::control::{AppSpec, ClientRequest, ClusterStatus, Reply, Resources, WorkerStatus};
+use gear_core::control::{
+    AppSpec, ClientRequest, ClusterStatus, JobArguments, Reply, Resources, WorkerStatus,
+};
 use gear_core::id::{AppTerm, NodeId, RequestId};
 use gear_core::master::duties::{EXECUTORS_PER_APP_MAX, lowest_inherited_term};
 

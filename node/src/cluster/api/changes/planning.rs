@@ -5,8 +5,8 @@ use std::sync::Arc;
 use gear_core::change::{
     self, ChangePlan, ChangeRefusal, ChangeRequest, DescribedJob, UpdateFacts, Versions,
 };
-use gear_core::compat::{DROP_STATE, JobArguments, Reason, Remedy};
-use gear_core::control::{AppSpec, AppStatus};
+use gear_core::compat::{Reason, Remedy};
+use gear_core::control::{AppSpec, AppStatus, DROP_STATE, JobArguments};
 use gear_core::dag::PartError;
 use gear_core::dag::scale::find;
 

@@ -3,8 +3,7 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use gear_core::change::{ChangeRequest, UpdateScope, Versions};
-use gear_core::compat::DROP_STATE;
-use gear_core::control::{AppStatus, ClientRequest};
+use gear_core::control::{AppStatus, ClientRequest, DROP_STATE};
 use gear_core::dag::{Graph, Kind, diff};
 use gear_core::id::AppId;
 

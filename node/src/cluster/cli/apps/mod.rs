@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use gear_connectors::internal::durable::ExportFile;
-use gear_core::compat::JobArguments;
+use gear_core::control::JobArguments;
 use gear_core::metrics::SERVICE_SILENCE;
 use gear_core::time::EventTime;
 use serde::de::DeserializeOwned;
