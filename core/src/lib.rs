@@ -36,8 +36,6 @@ pub mod clock;
 #[doc(hidden)]
 pub mod collect;
 #[doc(hidden)]
-pub mod compat;
-#[doc(hidden)]
 pub mod control;
 #[doc(hidden)]
 pub mod crdt;

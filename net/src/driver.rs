@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use gear_core::api::Files;
-use gear_core::control::{Address, LaunchOrder, ProcessId};
+use gear_core::control::{Address, LaunchOrder, ProcessId, Reason};
 use gear_core::effect::{IoError, IoRequest, Notice, StoreReply, StoreRequest};
 use gear_core::flow::chain::push::Guard;
 use gear_core::host::process::{DiskReply, DiskRequest, ProcessInput};
@@ -178,7 +178,7 @@ impl ChildEvents {
     }
 
     /// Reports that the child has ended, or could not be launched.
-    pub fn exited(&self, process: ProcessId, reason: String) {
+    pub fn exited(&self, process: ProcessId, reason: Reason) {
         let _ = self.0.send(ProcessInput::ChildExited { process, reason });
     }
 }

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use gear_core::control::Address;
+use gear_core::control::{Address, Reason};
 use gear_core::effect::{IoRequest, Level, Notice};
 use gear_core::executor::Activity;
 use gear_core::host::process::{ACCEPTED, DiskRequest, Process, ProcessEffect, ProcessInput};
@@ -133,7 +133,7 @@ pub struct EventLoop<P: Process, E: Platform> {
     io: BTreeMap<TaskId, UnboundedSender<(Token, IoRequest)>>,
     effects: Vec<ProcessEffect>,
     pool: Rc<Pool>,
-    exit: Option<String>,
+    exit: Option<Reason>,
     deadlines: u32,
     /// Since when the process has been idle; none while it is busy.
     idle_since: Option<Time>,
@@ -227,7 +227,7 @@ impl<P: Process, E: Platform> EventLoop<P, E> {
 
     /// Runs the process until it asks to exit, and returns its reason. Data that it has written
     /// before is still delivered, if that does not take long.
-    pub async fn run(mut self) -> String {
+    pub async fn run(mut self) -> Reason {
         self.handle_input(ProcessInput::Start);
         while self.exit.is_none() {
             self.handle_pending();

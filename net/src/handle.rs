@@ -113,7 +113,7 @@ impl Commands {
                     let reason = format!(
                         "there are already {COMMANDS_MAX} unanswered commands: try again later"
                     );
-                    let _ = asker.send(Answer::Refused { reason });
+                    let _ = asker.send(Answer::Refused { reason: reason.into() });
                     return None;
                 }
                 let id = self.next;

@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::epochs::FIRST_EPOCH_WAIT;
@@ -16,8 +16,7 @@ use crate::checkpoint::plan::Guarantee;
 use crate::checkpoint::read_out;
 use crate::checkpoint::record::TaskKey;
 use crate::checkpoint::recovery::{self, RecoveryError};
-use crate::compat::{Reason, ReasonKind};
-use crate::control::Address;
+use crate::control::{Address, Reason};
 use crate::effect::Effect;
 use crate::fault::{Fault, Faults, Rare};
 use crate::id::{Attempt, Epoch, ExecutorId, TaskId};
@@ -143,7 +142,7 @@ impl<F: Faults> AppMaster<F> {
             let text = format!(
                 "{host}`{uid}` (task {index}) has failed {failures} times in a row: {reason}"
             );
-            failure_text = Reason::new(ReasonKind::Outage, &text).to_string();
+            failure_text = Reason::outage(text).text;
             // If the masters end the app, this is the reason that they give.
             failure_text.clone()
         } else {
@@ -154,7 +153,7 @@ impl<F: Faults> AppMaster<F> {
             )
         };
         self.tasks.regions[number].last_failure =
-            Some(LastFailure { task, reached, text: failure_text });
+            Some(LastFailure { task, reached, text: failure_text, is_outage });
         self.last_warning.give_warning(WarningTopic::Failure(task), text, out);
         let executor = self.tasks.placement[&task];
         let run = self.run.as_mut().expect("the log has been read");
@@ -172,15 +171,22 @@ impl<F: Faults> AppMaster<F> {
     /// Why a task has failed last whose region has not made progress since. None if `warning`,
     /// the last one, is about this failure.
     pub(crate) fn last_failure(&self, now: Time, warning: Option<&str>) -> Option<&str> {
-        let without_progress = |index: usize| {
-            let failure = self.tasks.regions[index].last_failure.as_ref()?;
-            let reached = self.progress_of_region(now, failure.task, index);
-            (!reached.is_progress_since(failure.reached)).then_some(failure)
-        };
-        let failures = (0..self.tasks.regions.len()).filter_map(without_progress);
-        let last = failures.max_by_key(|failure| failure.reached.at)?;
+        let last = self.failures_without_progress(now).max_by_key(|failure| failure.reached.at)?;
         let topic = warning.and_then(|warning| self.last_warning.topic_of(warning));
         (topic != Some(WarningTopic::Failure(last.task))).then_some(last.text.as_str())
+    }
+
+    /// True if a task has failed in each try for some minutes, with an error that may pass.
+    pub(crate) fn is_in_outage(&self, now: Time) -> bool {
+        self.failures_without_progress(now).any(|failure| failure.is_outage)
+    }
+
+    fn failures_without_progress(&self, now: Time) -> impl Iterator<Item = &LastFailure> {
+        self.tasks.regions.iter().enumerate().filter_map(move |(index, region)| {
+            let failure = region.last_failure.as_ref()?;
+            let reached = self.progress_of_region(now, failure.task, index);
+            (!reached.is_progress_since(failure.reached)).then_some(failure)
+        })
     }
 
     /// What the region at this index has reached. The records are those of the task if it is a

@@ -40,7 +40,7 @@ use crate::checkpoint::recovery::{self, RestoreChoice};
 use crate::checkpoint::repeated_input::check_input;
 use crate::checkpoint::retention::Retention;
 use crate::collect::CollectMap;
-use crate::control::FoundEpoch;
+use crate::control::{FoundEpoch, Reason};
 use crate::effect::Effect;
 use crate::fault::{Faults, NoFaults, Rare};
 use crate::id::{Attempt, ExecutorId, LogNumber, TaskId};
@@ -573,7 +573,7 @@ impl<F: Faults> AppMaster<F> {
         };
         if let Some(why) = why.filter(|_| self.fleet.is_some()) {
             let why = format!("{why}: ask again");
-            self.savepoints.fail_savepoint(&why);
+            self.savepoints.fail_savepoint(why.as_str());
             self.replays.fail_request(&why);
             self.scaling.fail_change(&why);
             self.outcome = Some(Outcome::Failed(failure));
@@ -584,7 +584,7 @@ impl<F: Faults> AppMaster<F> {
 
     pub(super) fn end_app(&mut self, outcome: Outcome, out: &mut Vec<Effect>) {
         assert!(self.outcome.is_none(), "an app ends once");
-        self.savepoints.fail_savepoint(super::ENDED_MEANWHILE);
+        self.savepoints.fail_savepoint(Reason::app_ended());
         self.scaling.fail_change(ENDS);
         self.replays.fail_request("the app has ended before it was done");
         let message = Message::Shutdown { term: self.log.term() };

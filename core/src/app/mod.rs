@@ -63,5 +63,3 @@ pub(crate) use timers::AppTimer;
 
 pub use crate::checkpoint::plan::{self, AppPlan, Guarantee, Placement, ProcessorPlan};
 pub use crate::metrics::Stage;
-
-pub use crate::compat::{ENDED_MEANWHILE, ONLY_BY_RESTART};

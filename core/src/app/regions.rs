@@ -82,6 +82,8 @@ pub(super) struct LastFailure {
     /// What its region had reached at that time.
     pub(super) reached: ProgressMark,
     pub(super) text: String,
+    /// It has failed in each try for some minutes.
+    pub(super) is_outage: bool,
 }
 
 /// The state of a region.

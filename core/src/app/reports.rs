@@ -167,7 +167,7 @@ impl MasterReports {
         let (had, has) = (granted(&before), granted(&self.grants));
         for id in had.difference(&has) {
             let reason = match self.grants.get(id).map(|grant| &grant.state) {
-                Some(ProcessState::Exited { reason }) => reason.clone(),
+                Some(ProcessState::Exited { reason }) => reason.text.clone(),
                 _ => format!(
                     "the masters ended {id}: its node is lost or drained, or it was given up"
                 ),

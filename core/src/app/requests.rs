@@ -13,13 +13,11 @@ use alloc::vec::Vec;
 use super::fleet::ExecutorFleet;
 use super::replays::RequestKind;
 use super::scale::{ENDS, ScaledApp};
-use super::{
-    AppMaster, Failure, Guarantee, ONLY_BY_RESTART, RescaleResult, SavepointResult, Stage,
-};
+use super::{AppMaster, Failure, Guarantee, RescaleResult, SavepointResult, Stage};
 use super::{QuarantineReply, QuarantineRequest};
 use crate::checkpoint::coordinator;
 use crate::checkpoint::record::{EpochRecord, TaskKey};
-use crate::compat::SCALING_UNDER_WAY;
+use crate::control::{Reason, ReasonKind};
 use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::message::Message;
@@ -154,17 +152,23 @@ impl<F: Faults> AppMaster<F> {
     ) {
         let runs = self.run.as_ref().is_some_and(|run| run.coordinator.is_running());
         let is_elsewhere = self.fleet.is_none() || self.plan.guarantee == Guarantee::AtMostOnce;
+        let under_way = "its parallelism is being changed: try again later";
         let hindrances = [
-            (self.outcome().is_some() || self.stop_asked, ENDS),
-            (self.autoscaler.is_some(), "the app has a range of executors, and scales itself"),
-            (self.scaling.is_under_way(), SCALING_UNDER_WAY),
-            (self.replays.is_busy(), "quarantined records are replayed: try again later"),
+            (self.outcome().is_some() || self.stop_asked, ENDS.into()),
+            (
+                self.autoscaler.is_some(),
+                "the app has a range of executors, and scales itself".into(),
+            ),
+            (self.scaling.is_under_way(), Reason::new(ReasonKind::ScalingUnderWay, under_way)),
+            (self.replays.is_busy(), "quarantined records are replayed: try again later".into()),
             // Other numbers of tasks may be what lets its tasks run.
-            (is_elsewhere || !runs, ONLY_BY_RESTART),
+            (is_elsewhere || !runs, Reason::needs_restart()),
         ];
         let begun = match hindrances.into_iter().find(|(hinders, _)| *hinders) {
-            Some((_, why)) => Err(why.into()),
-            None => self.scaling.begin_change::<F>(now, id, tasks, &self.plan),
+            Some((_, why)) => Err(why),
+            None => {
+                self.scaling.begin_change::<F>(now, id, tasks, &self.plan).map_err(Reason::from)
+            }
         };
         if let Err(why) = begun {
             return self.scaling.refuse_request(id, why);

@@ -16,6 +16,7 @@ use crate::checkpoint::record::{EpochRecord, Record};
 use crate::checkpoint::repeated_input::check_input;
 use crate::checkpoint::savepoint::{SavepointError, SavepointRestore, SavepointWriter, check_name};
 use crate::checkpoint::{LANES, Retention, recovery};
+use crate::control::Reason;
 use crate::effect::Effect;
 use crate::id::{Attempt, Epoch, LogNumber, Token};
 use crate::limits::SAVEPOINT_DEADLINE;
@@ -27,7 +28,7 @@ pub(super) const MAKING: u64 = 2;
 const BEGINNING: u64 = 3;
 
 /// The result of the savepoint that was requested under this number.
-pub(crate) type SavepointResult = (u64, Result<Epoch, String>);
+pub(crate) type SavepointResult = (u64, Result<Epoch, Reason>);
 
 /// The savepoints that an app master makes or starts from.
 #[derive(Clone, Debug, Default)]
@@ -88,7 +89,7 @@ impl AppSavepoints {
     pub(super) fn handle_timeout(&mut self, now: Time, out: &mut Vec<Effect>) {
         if self.making.as_ref().is_some_and(|(_, deadline, _)| *deadline <= now) {
             let seconds = SAVEPOINT_DEADLINE.as_secs();
-            self.fail_savepoint(&format!(
+            self.fail_savepoint(format!(
                 "the savepoint was not done within {seconds} s: look at the age of the open epoch \
                  and at what it waits for, then try again"
             ));
@@ -102,11 +103,11 @@ impl AppSavepoints {
     }
 
     /// Ends the present savepoint with an error.
-    pub(super) fn fail_savepoint(&mut self, why: &str) {
-        self.finish(Err(why.to_string()));
+    pub(super) fn fail_savepoint(&mut self, why: impl Into<Reason>) {
+        self.finish(Err(why.into()));
     }
 
-    fn finish(&mut self, result: Result<Epoch, String>) {
+    fn finish(&mut self, result: Result<Epoch, Reason>) {
         if let Some((id, _, making)) = self.making.take() {
             self.issued = making.issued();
             self.made.push((id, result));
@@ -123,11 +124,11 @@ impl AppSavepoints {
         out: &mut Vec<Effect>,
     ) {
         let why = match (check_name(&name), stage) {
-            (Err(error), _) => error.to_string(),
-            (_, Stage::Ended) => super::ENDED_MEANWHILE.to_string(),
-            (_, Stage::New | Stage::Opening) => STARTING.to_string(),
+            (Err(error), _) => error.to_string().into(),
+            (_, Stage::Ended) => Reason::app_ended(),
+            (_, Stage::New | Stage::Opening) => STARTING.into(),
             _ if self.making.is_some() => {
-                "another savepoint is being made: try again when it is done".to_string()
+                "another savepoint is being made: try again when it is done".into()
             }
             _ => {
                 let making = SavepointWriter::begin(MAKING, self.issued, name, out);
@@ -164,7 +165,7 @@ impl AppSavepoints {
         let Some(result) = making.handle_stored(now, token, reply, out) else {
             return making.wants_epoch(started?).then_some(MasterAction::StartEpoch);
         };
-        self.finish(result.map_err(|error| error.to_string()));
+        self.finish(result.map_err(|error| error.to_string().into()));
         None
     }
 

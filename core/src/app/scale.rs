@@ -27,7 +27,7 @@ use crate::checkpoint::history::History;
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::{EpochRecord, TaskKey};
 use crate::collect::CollectMap;
-use crate::control::AppSpec;
+use crate::control::{AppSpec, Reason};
 use crate::dag::graph::add_connected;
 use crate::dag::{Edge, Graph, Partitioner};
 use crate::effect::Effect;
@@ -40,7 +40,7 @@ use crate::time::{Time, millis, seconds};
 
 /// The result of the change that was requested under this number: the first epoch with the new
 /// parallelism.
-pub(crate) type RescaleResult = (u64, Result<Epoch, String>);
+pub(crate) type RescaleResult = (u64, Result<Epoch, Reason>);
 
 /// Why an app that ends does not get another parallelism.
 pub(super) const ENDS: &str = "the app has ended, or is being stopped: when it has ended, the same \
@@ -165,7 +165,7 @@ impl AppParallelism {
 
     fn finish(&mut self, result: Result<Epoch, String>) {
         match self.change.take().and_then(|change| change.id) {
-            Some(id) => self.scaled.push((id, result)),
+            Some(id) => self.scaled.push((id, result.map_err(Reason::from))),
             None => self.failure = result.err(),
         }
     }
@@ -175,7 +175,7 @@ impl AppParallelism {
     }
 
     /// Answers a request with an error.
-    pub(super) fn refuse_request(&mut self, id: u64, why: String) {
+    pub(super) fn refuse_request(&mut self, id: u64, why: Reason) {
         self.scaled.push((id, Err(why)));
     }
 
@@ -344,7 +344,7 @@ impl AppParallelism {
             "the app has its earlier parallelism again: {why}; when the cause is gone, try again"
         );
         notice(Level::Warning, why.clone(), out);
-        self.refuse_request(id, why);
+        self.refuse_request(id, why.into());
     }
 
     /// Swaps the present numbers of tasks with the other ones of the change. The replaced tasks are

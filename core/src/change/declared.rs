@@ -61,7 +61,7 @@ impl Declaration {
     /// The declared arguments, with the parallelism of the present version unless they set it.
     #[must_use]
     pub fn arguments(declared: &[String], present: &AppSpec) -> Vec<String> {
-        let present = JobArguments::parse(present.job_arguments());
+        let present = JobArguments::parse(&present.arguments);
         JobArguments::parse(declared).or_parallelism_of(present).into_words()
     }
 

@@ -12,7 +12,6 @@ use crate::checkpoint::EpochRecord;
 use crate::checkpoint::history::History;
 use crate::checkpoint::recovery::{LeftBehind, left_behind};
 use crate::collect::CollectMap;
-use crate::compat::Reason;
 use crate::control::{AppOutcome, AppSpec, JobArguments};
 use crate::dag::part::has_same_streams;
 use crate::dag::scale::find;
@@ -75,7 +74,7 @@ pub struct UpdateFacts {
     /// Its commit log.
     pub log: History,
     /// Why the next version cannot read the types of the present state, by processor.
-    pub misfits: BTreeMap<String, Reason>,
+    pub misfits: BTreeMap<String, String>,
 }
 
 /// What a change replaces.
@@ -220,7 +219,7 @@ impl UpdateFacts {
     }
 
     fn is_at_most_once(&self) -> bool {
-        JobArguments::parse(self.spec.job_arguments()).is_at_most_once()
+        JobArguments::parse(&self.spec.arguments).is_at_most_once()
     }
 
     /// The part with these operators, if the other processors can run on as they are.
@@ -230,7 +229,7 @@ impl UpdateFacts {
         }
         let (old, new) = (self.old.as_ref().ok_or(ChangeRefusal::PartUnsupported)?, &self.new);
         let ((old_graph, was), (new_graph, is)) = (known(old)?, known(new)?);
-        let before = self.spec.part().unwrap_or_default().processors;
+        let before = self.spec.part.clone().unwrap_or_default().processors;
         let part = part(old_graph, new_graph, before, only).map_err(ChangeRefusal::Part)?;
         if self.is_at_most_once() {
             return Err(ChangeRefusal::PartAtMostOnce);

@@ -2,7 +2,6 @@
 
 use alloc::string::String;
 
-use crate::compat::Reason;
 use crate::control::ExecutorRange;
 use crate::dag::{PartError, ScaleError};
 use crate::id::AppId;
@@ -59,8 +58,8 @@ pub enum ChangeRefusal {
     #[error("the new version has no `{0}`, which holds {1}")]
     WouldLose(String, &'static str),
     /// A processor, and why it cannot read its state.
-    #[error("`{}` cannot go on with its state: {}", .0, .1.text)]
-    Misfit(String, Reason),
+    #[error("`{0}` cannot go on with its state: {1}")]
+    Misfit(String, String),
     /// A processor, and the new and the old kind of its connector.
     #[error(
         "`{0}` has a connector of the kind `{1}`, which cannot go on with what the one of the kind \

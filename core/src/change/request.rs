@@ -105,6 +105,6 @@ impl ChangeRequest {
 
 /// What the next version takes over: it replaces the whole app, and needs consents of its own.
 pub(super) fn inherited(spec: &AppSpec) -> AppSpec {
-    let arguments = JobArguments::parse(spec.job_arguments()).without_consents().into_words();
+    let arguments = JobArguments::parse(&spec.arguments).without_consents().into_words();
     AppSpec { arguments, ..spec.whole() }
 }

@@ -6,7 +6,6 @@ use super::*;
 use crate::api::sink::ObjectRef;
 use crate::checkpoint::EpochRecord;
 use crate::checkpoint::record::TaskKey;
-use crate::compat::Reason;
 use crate::control::{AppOutcome, AppSpec, JobArguments};
 use crate::dag::{Edge, Graph, Kind, Partitioner, Port, Processor};
 use crate::id::{AppId, LogNumber, ProcessorId};
@@ -168,8 +167,8 @@ fn the_next_version_has_to_fit_the_saved_state() {
         ),
         (|it| it.outcome = Some(AppOutcome::Finished), Some(ChangeRefusal::Finished(AppId(1)))),
         (
-            |it| it.misfits = ["count", "out"].map(|uid| (uid.into(), Reason::parse("no"))).into(),
-            Some(ChangeRefusal::Misfit("count".into(), Reason::parse("no"))),
+            |it| it.misfits = ["count", "out"].map(|uid| (uid.into(), "no".into())).into(),
+            Some(ChangeRefusal::Misfit("count".into(), "no".into())),
         ),
     ];
     for (row, (differ, expected)) in table.into_iter().enumerate() {

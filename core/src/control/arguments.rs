@@ -234,7 +234,7 @@ impl AppSpec {
     #[must_use]
     pub fn resized(&self, executors: u32, range: Option<ExecutorRange>) -> Self {
         let executors = range.map_or(executors, |range| range.clamp(executors));
-        let arguments = JobArguments::parse(self.job_arguments()).with_size(executors, range);
+        let arguments = JobArguments::parse(&self.arguments).with_size(executors, range);
         Self { executors, arguments: arguments.into_words(), ..self.clone() }
     }
 
@@ -245,8 +245,8 @@ impl AppSpec {
             (None, _) => self.clone(),
             (Some(executors), Some(range)) => self.resized(*executors, Some(range)),
             (Some(_), None) => {
-                let arguments = JobArguments::parse(self.job_arguments()).with_tasks(tasks);
-                self.with_arguments(arguments.into_words())
+                let arguments = JobArguments::parse(&self.arguments).with_tasks(tasks);
+                Self { arguments: arguments.into_words(), ..self.clone() }
             }
         }
     }
@@ -256,7 +256,7 @@ impl AppSpec {
     #[must_use]
     pub fn range(&self) -> Option<ExecutorRange> {
         self.arguments.iter().find(|word| word.starts_with(AUTOSCALE))?;
-        JobArguments::parse(&self.arguments).range().filter(|_| self.part().is_none())
+        JobArguments::parse(&self.arguments).range().filter(|_| self.part.is_none())
     }
 }
 

@@ -8,7 +8,9 @@ mod arguments;
 mod autoscaling;
 mod earlier;
 pub(crate) mod health;
+mod part;
 mod quorum;
+mod reason;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -25,8 +27,10 @@ pub use autoscaling::{AutoscaledApp, AutoscalingStatus, Decision, Demand, Execut
 pub(crate) use earlier::{EarlierVersions, FoundEpoch};
 pub(crate) use health::{Complaint, HealthMessage};
 pub use health::{HealthStatus, RemovalReason};
+pub use part::ReplacedPart;
 pub use quorum::Position;
 pub(crate) use quorum::{QuorumContent, QuorumMessage, VoteClaim};
+pub use reason::{Reason, ReasonKind};
 
 use crate::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId, TaskId,
@@ -91,15 +95,6 @@ pub struct Resources {
     pub memory: u64,
 }
 
-/// What a version of an app replaces.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReplacedPart {
-    /// The names of the processors that are replaced, new or gone.
-    pub processors: BTreeSet<String>,
-    /// How many executors the version wants if it replaces the whole app.
-    pub executors: u32,
-}
-
 /// What a user submits.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AppSpec {
@@ -127,6 +122,8 @@ pub struct AppSpec {
     /// The savepoint from which the app starts if its own folder contains no commit log yet: a
     /// folder of the checkpoint store.
     pub from: Option<String>,
+    /// The part of the app that this version replaces; none if it replaces the whole app.
+    pub part: Option<ReplacedPart>,
 }
 
 impl AppSpec {
@@ -135,7 +132,7 @@ impl AppSpec {
     pub fn job(&self) -> u64 {
         let binary = xxh3_64(&self.binary);
         let add = |hash, argument: &String| xxh3_64_with_seed(argument.as_bytes(), hash);
-        self.job_arguments().iter().fold(binary, add)
+        self.arguments.iter().fold(binary, add)
     }
 }
 
@@ -244,8 +241,8 @@ pub enum ProcessState {
     },
     /// It has ended, or could not be launched.
     Exited {
-        /// The reason, for the user.
-        reason: String,
+        /// Why.
+        reason: Reason,
     },
 }
 
@@ -298,6 +295,8 @@ pub struct AppReport {
     pub found: FoundEpoch,
     /// What keeps the app from going on, for people; empty if nothing does.
     pub trouble: String,
+    /// True if a task has failed in each try for some minutes, with an error that may pass.
+    pub is_in_outage: bool,
     /// The executors that the app asks for; none unless it has a range of executors.
     pub demand: Option<Box<Demand>>,
     /// How the app has ended; none while it runs.

@@ -24,6 +24,12 @@ impl<V> Default for Numbered<V> {
 }
 
 impl<V> Numbered<V> {
+    /// The same numbers with converted values.
+    pub(crate) fn map<W>(self, convert: impl Fn(V) -> W) -> Numbered<W> {
+        let live = self.live.into_iter().map(|(key, value)| (key, convert(value))).collect_map();
+        Numbered { live, gone: self.gone }
+    }
+
     /// The value of a key that exists.
     #[must_use]
     pub fn get(&self, key: u64) -> Option<&V> {

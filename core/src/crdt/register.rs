@@ -50,6 +50,11 @@ pub struct Register<T> {
 }
 
 impl<T> Register<T> {
+    /// The same write with a converted value.
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Register<U> {
+        Register { stamp: self.stamp, value: convert(self.value) }
+    }
+
     /// A value, written at `stamp`.
     #[must_use]
     pub const fn new(stamp: Stamp, value: T) -> Self {

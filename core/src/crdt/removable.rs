@@ -83,6 +83,13 @@ impl<K: Ord, V> Removable<K, V> {
 }
 
 impl<K: Ord + Clone, V: Lattice + Clone> Removable<K, V> {
+    /// The same history under other keys, which differ from each other. An entry that gets no key
+    /// counts as removed.
+    pub(crate) fn with_keys<L: Ord>(&self, key: impl Fn(&K) -> Option<L>) -> Removable<L, V> {
+        let entries = self.entries.iter().filter_map(|(old, it)| Some((key(old)?, it.clone())));
+        Removable { entries: entries.collect(), context: self.context.clone() }
+    }
+
     /// Replaces the value of a key, and returns the delta. The leader of `term` derives the next
     /// stamp from what this map knows, so the map must know all of its earlier stamps.
     pub fn insert(&mut self, term: MasterTerm, key: K, value: V) -> Self {

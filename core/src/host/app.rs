@@ -4,7 +4,7 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::complaints::{AppComplaints, StoreWait};
@@ -18,10 +18,9 @@ use crate::app::reports::{MasterReports, OrderChange};
 use crate::app::{AppMaster, Failure, Outcome, QuarantineRequest};
 use crate::checkpoint::LogError;
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
-use crate::compat::{Reason, ReasonKind};
 use crate::control::{
     Address, AppOutcome, AppReport, AppSpec, ControlMessage, DesiredState, HealthMessage,
-    LaunchOrder, Peer, Role,
+    LaunchOrder, Peer, Reason, Role,
 };
 use crate::effect::Effect;
 use crate::id::{AppId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId};
@@ -112,7 +111,7 @@ impl<F: Faults> AppProcess<F> {
         plan.incarnation = incarnation.0;
         plan.program = order.spec.job();
         if !F::has(Fault::RunReplacedCode) {
-            plan.replaced = order.spec.part().map(|part| part.processors).unwrap_or_default();
+            plan.replaced = order.spec.part.clone().map(|part| part.processors).unwrap_or_default();
         }
         plan.from.clone_from(&order.spec.from);
         Self {
@@ -196,7 +195,7 @@ impl<F: Faults> AppProcess<F> {
             // The app master answers these when it has carried them out.
             Command::Tail { sink } => match master.ask_tail(now, id, &sink, fx) {
                 Ok(()) => return,
-                Err(reason) => Answer::Refused { reason },
+                Err(reason) => Answer::Refused { reason: reason.into() },
             },
             Command::Savepoint { name } => return master.make_savepoint(now, id, name, fx),
             Command::Replay => return master.take_out(now, id, (Replay, None), fx),
@@ -240,7 +239,7 @@ impl<F: Faults> AppProcess<F> {
         }
     }
 
-    fn exit(&mut self, reason: &str, out: &mut Vec<ProcessEffect>) {
+    fn exit(&mut self, reason: impl Into<Reason>, out: &mut Vec<ProcessEffect>) {
         if !self.exits {
             self.exits = true;
             out.push(ProcessEffect::Exit { reason: reason.into() });
@@ -430,7 +429,7 @@ impl<F: Faults> AppProcess<F> {
             }
             self.link_events(now, out);
         }
-        let mut answer = |id, result: Result<Answer, String>| {
+        let mut answer = |id, result: Result<Answer, Reason>| {
             let answer = result.unwrap_or_else(|reason| Answer::Refused { reason });
             out.push(ProcessEffect::Answer { id, answer });
         };
@@ -438,13 +437,13 @@ impl<F: Faults> AppProcess<F> {
             answer(id, result.map(|epoch| Answer::Savepoint { epoch }));
         }
         for (id, _, result) in self.app_master.quarantine_replies() {
-            answer(id, result.map(Answer::Left));
+            answer(id, result.map(Answer::Left).map_err(Reason::from));
         }
         for (id, result) in self.app_master.scaled() {
             answer(id, result.map(|epoch| Answer::Scaled { epoch }));
         }
         for (id, result) in self.app_master.take_tails(now) {
-            answer(id, result.map(Answer::Tail));
+            answer(id, result.map(Answer::Tail).map_err(Reason::from));
         }
         self.check_outcome(out);
         if !self.exits && self.reports.next_timeout() <= now {
@@ -489,7 +488,9 @@ impl<F: Faults> AppProcess<F> {
         let (trouble, found) = (trouble.unwrap_or_default(), self.app_master.found());
         let demand = self.app_master.demand(now).map(Box::new);
         let is_on_probation = self.app_master.is_on_probation();
-        let report = AppReport { records, is_on_probation, found, trouble, demand, ..report };
+        let is_in_outage = self.app_master.is_in_outage(now);
+        let report =
+            AppReport { records, is_on_probation, found, trouble, is_in_outage, demand, ..report };
         self.tell_masters(now, &ControlMessage::AppReport(report), out);
     }
 
@@ -503,8 +504,7 @@ impl<F: Faults> AppProcess<F> {
             // The store may work again for the next app master. The masters start one, and show the
             // reason.
             Some(Outcome::Failed(failure @ Failure::Log(LogError::Store { .. }))) => {
-                let reason = Reason::new(ReasonKind::Outage, failure).to_string();
-                self.exit(&reason, out);
+                self.exit(Reason::outage(failure), out);
             }
             Some(Outcome::Failed(
                 failure @ (Failure::Recovery(_) | Failure::Log(LogError::OtherJob { .. })),

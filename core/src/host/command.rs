@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::figures::{AppFigures, ProcessFigures};
 use crate::app::QuarantineResult;
-use crate::control::{Address, ClientRequest, Reply};
+use crate::control::{Address, ClientRequest, Reason, Reply};
 use crate::id::{Epoch, NodeId, RequestId};
 use crate::tail::TailRecord;
 use crate::task::QuarantineGroup;
@@ -96,7 +96,7 @@ pub enum Answer {
     /// The command was refused.
     Refused {
         /// The reason, and what to do.
-        reason: String,
+        reason: Reason,
     },
     /// The app has another parallelism.
     Scaled {

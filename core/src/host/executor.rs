@@ -409,7 +409,7 @@ impl<F: Faults> ExecutorProcess<F> {
             self.exits = true;
             // An app master also ends an executor on which a task keeps failing.
             let reason = self.failure.take().unwrap_or_else(|| "the app has ended".into());
-            out.push(ProcessEffect::Exit { reason });
+            out.push(ProcessEffect::Exit { reason: reason.into() });
         }
     }
 

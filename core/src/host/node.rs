@@ -237,7 +237,7 @@ impl<F: Faults> NodeProcess<F> {
                         out,
                     );
                 }
-                Err(reason) => Answer::Refused { reason },
+                Err(reason) => Answer::Refused { reason: reason.into() },
             },
             Command::Readmit => self.readmit(now),
             Command::Voters { voters } => {
@@ -283,7 +283,8 @@ impl<F: Faults> NodeProcess<F> {
         Answer::Refused {
             reason: format!(
                 "the data folder of {node}'s master is not one that is lost: nothing was changed"
-            ),
+            )
+            .into(),
         }
     }
 

@@ -4,11 +4,10 @@
 //! A driver owns the sockets, the disk, the clock and the child processes. The process makes the
 //! decisions. The same processes run with simulated and with real drivers.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use super::command::{Answer, Command};
-use crate::control::{Address, LaunchOrder, ProcessId};
+use crate::control::{Address, LaunchOrder, ProcessId, Reason};
 use crate::executor::Activity;
 use crate::id::{ConnectionId, NodeId, TaskId, Token};
 pub use crate::request::{DiskReply, DiskRequest};
@@ -90,7 +89,7 @@ pub enum ProcessInput {
         /// The child.
         process: ProcessId,
         /// The reason, for the user.
-        reason: String,
+        reason: Reason,
     },
     /// A command from this machine. The process answers it with exactly one
     /// [`ProcessEffect::Answer`], unless it ends before.
@@ -187,7 +186,7 @@ pub enum ProcessEffect {
     /// End this process, because it has nothing left to do, or must not continue.
     Exit {
         /// The reason, for its parent.
-        reason: String,
+        reason: Reason,
     },
 }
 

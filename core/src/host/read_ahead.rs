@@ -106,7 +106,7 @@ impl ReadAhead {
         let own_terms = lowest_inherited_term(order.process.app, spec)?;
         // The first executors of a version have the numbers from 1 on. Later ones replace them.
         let (seat, seats) = ((executor.0 as usize).checked_sub(1)?, spec.executors as usize);
-        (seat < seats && spec.part().is_none()).then(|| Self {
+        (seat < seats && spec.part.is_none()).then(|| Self {
             program: Arc::clone(program),
             seat: (seat, seats),
             own_terms,

@@ -79,7 +79,10 @@ impl NodeRequests {
         if self.open.len() >= REQUESTS_OPEN_MAX {
             let reason =
                 format!("{REQUESTS_OPEN_MAX} requests are under way already: ask again later");
-            out.push(ProcessEffect::Answer { id: command, answer: Answer::Refused { reason } });
+            out.push(ProcessEffect::Answer {
+                id: command,
+                answer: Answer::Refused { reason: reason.into() },
+            });
             return;
         }
         let deadline = now + REQUEST_DEADLINE;
@@ -109,7 +112,7 @@ impl NodeRequests {
                 return false;
             }
             if now >= open.deadline {
-                let answer = Answer::Refused { reason: nobody_leads(masters) };
+                let answer = Answer::Refused { reason: nobody_leads(masters).into() };
                 out.push(ProcessEffect::Answer { id: *command, answer });
                 return false;
             }
@@ -269,8 +272,8 @@ mod tests {
         while bench.next().is_some() {}
         assert_eq!(bench.now, begin + REQUEST_DEADLINE);
         let Answer::Refused { reason } = bench.answer() else { panic!() };
-        assert!(reason.contains("node 2 at m2:1"), "{reason}");
-        assert!(reason.contains("look before you repeat it"), "{reason}");
+        assert!(reason.text.contains("node 2 at m2:1"), "{reason}");
+        assert!(reason.text.contains("look before you repeat it"), "{reason}");
     }
 
     #[test]
@@ -309,6 +312,6 @@ mod tests {
         assert_eq!(bench.answers, vec![]);
         bench.requests.add_command(bench.now, 7, ID, wish(), None, &mut bench.answers);
         let Answer::Refused { reason } = bench.answer() else { panic!() };
-        assert!(reason.contains("1024 requests"), "{reason}");
+        assert!(reason.text.contains("1024 requests"), "{reason}");
     }
 }

@@ -19,9 +19,8 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 pub use self::start::exit_without_input;
-pub use crate::compat::{MAY_PASS, NOT_READY};
 use crate::control::{
-    Address, LaunchOrder, ProcessId, ProcessState, Resources, WorkerOrders, WorkerReport,
+    Address, LaunchOrder, ProcessId, ProcessState, Reason, Resources, WorkerOrders, WorkerReport,
 };
 use crate::fault::{Fault, Faults, NoFaults};
 use crate::id::{Incarnation, MasterTerm, NodeId};
@@ -73,7 +72,7 @@ pub enum WorkerInput {
         /// The child.
         process: ProcessId,
         /// The reason, for the user.
-        reason: String,
+        reason: Reason,
     },
     /// The deadline that `next_timeout` gave has come.
     Timeout,
@@ -337,7 +336,7 @@ impl<F: Faults> Worker<F> {
         starting
     }
 
-    fn on_exited(&mut self, process: ProcessId, reason: String) -> bool {
+    fn on_exited(&mut self, process: ProcessId, reason: Reason) -> bool {
         let Some(child) = self.child(process) else { return false };
         if matches!(child.state, ProcessState::Exited { .. }) {
             return false;

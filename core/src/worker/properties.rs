@@ -71,7 +71,7 @@ impl WorkerWorld {
             }
             WorkerEvent::Exited(id) => {
                 let process = executor(*id);
-                let exited = WorkerInput::ChildExited { process, reason: "gone".to_string() };
+                let exited = WorkerInput::ChildExited { process, reason: "gone".into() };
                 self.told.remove(&process);
                 self.alive.remove(&process).then(|| {
                     self.gone.insert(process);

@@ -1,6 +1,6 @@
 //! What an app master does if it cannot look at the input of its app.
 
-use crate::compat::ReasonKind;
+use crate::control::ReasonKind;
 use crate::effect::{IoErrorKind, StoreReply};
 use crate::id::AppTerm;
 use crate::master::duties::TERMS_PER_APP;

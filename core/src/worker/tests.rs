@@ -60,7 +60,7 @@ impl<F: Faults> Bench<F> {
     }
 
     fn exited(&mut self, process: ProcessId) {
-        self.hear(WorkerInput::ChildExited { process, reason: "signal 9".to_string() });
+        self.hear(WorkerInput::ChildExited { process, reason: "signal 9".into() });
     }
 
     /// Continues to the next deadline.
@@ -284,7 +284,7 @@ fn executors_go_on_under_the_name_of_the_version_that_takes_them_over() {
 
 #[test]
 fn an_app_waits_for_a_server_that_refuses_it_and_not_for_a_missing_file() {
-    use crate::compat::ReasonKind::{Other, Outage};
+    use crate::control::ReasonKind::{Other, Outage};
     use crate::effect::{IoErrorKind, StoreReply};
 
     for (term, error, records, exit) in [

@@ -5,7 +5,6 @@ use gear_core::checkpoint::record::Record;
 use gear_core::host::NoFaults;
 use gear_core::id::Epoch;
 use gear_core::message::Input;
-use gear_core::worker::MAY_PASS;
 
 use crate::cluster::{Cluster, Who};
 use crate::job::{Numbers, expected, visible};
@@ -119,7 +118,7 @@ fn what_is_lost_with_an_app_master_goes_back_and_the_rest_is_taken_over() {
 fn an_app_outlasts_a_disk_that_stays_full() {
     let mut cluster = running(2);
     cluster.io_failures = 1_000;
-    cluster.until("an outage", |it| says(it, MAY_PASS));
+    cluster.until("an outage", |it| says(it, "this may pass: "));
     assert_eq!(cluster.master().outcome(), None);
     cluster.io_failures = 0;
     finishes(cluster);

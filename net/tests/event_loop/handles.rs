@@ -33,7 +33,7 @@ fn run<T: Send + 'static>(
             runtime.block_on(beside(handle))
         });
         let reason = running.run().await;
-        (reason, other.join().expect("it asks and is answered"))
+        (reason.text, other.join().expect("it asks and is answered"))
     })
 }
 
@@ -78,6 +78,6 @@ fn whoever_asks_a_loop_that_ends_is_refused() {
     });
     for answer in answers {
         let Answer::Refused { reason } = answer else { panic!("{answer:?}") };
-        assert!(reason.contains("has ended"), "{reason}");
+        assert!(reason.text.contains("has ended"), "{reason}");
     }
 }

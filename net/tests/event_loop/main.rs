@@ -58,7 +58,7 @@ where
         let (reason, ()) = tokio::join!(running, beside(address));
         reason
     });
-    timeout(Duration::from_secs(20), both).await.expect("the process ends")
+    timeout(Duration::from_secs(20), both).await.expect("the process ends").text
 }
 
 async fn run(process: Scripted, machine: &Machine) -> String {
@@ -394,7 +394,7 @@ async fn children_are_told_of() {
             assert_eq!(address, anywhere());
             out.push(ProcessEffect::Kill { process });
         }
-        ProcessInput::ChildExited { reason, .. } => out.push(exit(&reason)),
+        ProcessInput::ChildExited { reason, .. } => out.push(exit(&reason.text)),
         other => panic!("{other:?}"),
     });
     assert_eq!(run(process, &Machine::default()).await, "killed");

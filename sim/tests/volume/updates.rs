@@ -78,7 +78,7 @@ fn an_app_survives_failures_after_its_fifth_change() {
 fn the_plan_accepts_parts_that_the_operator_draws() {
     let is_part = |seed: &u64| {
         let swarm = Swarm::draw_parts(*seed);
-        swarm.version(&swarm.specs()[0], 1, false).is_some_and(|it| it.part().is_some())
+        swarm.version(&swarm.specs()[0], 1, false).is_some_and(|it| it.part.is_some())
     };
     let parts = (500_000..500_020).filter(is_part).count();
     assert!(parts >= 10, "{parts} of 20");

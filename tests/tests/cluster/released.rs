@@ -97,7 +97,7 @@ fn a_held_app_a_replaced_part_and_a_failed_app_of_the_sixth_release_are_kept() {
     let failed = cluster.app(AppId(1)).outcome;
     let says = |reason: &String| reason.contains("could not be processed by `parse`");
     assert!(matches!(&failed, Some(AppOutcome::Failed { reason }) if says(reason)), "{failed:?}");
-    let part = cluster.app(AppId(4)).spec.part().expect("a part was replaced");
+    let part = cluster.app(AppId(4)).spec.part.expect("a part was replaced");
     assert_eq!(Vec::from_iter(part.processors), ["words"]);
 
     let update = |cluster: &mut Cluster, app: &str, rate: &str| {

@@ -21,7 +21,6 @@ use crate::message::{ErrorKind, Input, Message, TaskPhase, TaskReport, TaskSnaps
 use crate::metrics::Stage;
 use crate::request::{Place, StoreReply};
 use crate::time::{Time, seconds};
-use crate::worker::MAY_PASS;
 
 type Objects = BTreeMap<String, Vec<u8>>;
 
@@ -194,7 +193,7 @@ impl Led {
 
     /// True if the masters hear that a task fails in each try.
     fn is_in_outage(&self) -> bool {
-        self.master.last_failure(self.now, None).is_some_and(|why| why.starts_with(MAY_PASS))
+        self.master.is_in_outage(self.now)
     }
 
     fn runs(&self, executor: ExecutorId, attempt: Attempt) -> bool {

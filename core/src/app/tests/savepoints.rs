@@ -29,7 +29,7 @@ fn made(world: &mut World, node: usize) -> Result<Epoch, String> {
         let mut made = world.nodes[node].master.savepoints_made();
         if let Some((id, result)) = made.pop() {
             assert_eq!((id, made.len()), (5, 0));
-            return result;
+            return result.map_err(|reason| reason.text);
         }
         assert!(world.step(), "nothing can happen");
     }
@@ -99,7 +99,7 @@ fn what_cannot_be_a_savepoint_is_refused_with_the_reason() {
     world.make_savepoint(node, 6, "three");
     let (id, busy) = world.nodes[node].master.savepoints_made().remove(0);
     assert_eq!(id, 6);
-    assert!(busy.expect_err("one at a time").contains("another savepoint is being made"));
+    assert!(busy.expect_err("one at a time").text.contains("another savepoint is being made"));
     made(&mut world, node).expect("the other one is made");
 }
 

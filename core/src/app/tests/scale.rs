@@ -7,8 +7,7 @@ use alloc::vec::Vec;
 use super::world::plan;
 use crate::app::savepoints::MAKING;
 use crate::app::{
-    AppMaster, AppTimer, ONLY_BY_RESTART, QuarantineReply, QuarantineRequest, RescaleResult,
-    changed_parallelism,
+    AppMaster, AppTimer, QuarantineReply, QuarantineRequest, RescaleResult, changed_parallelism,
 };
 use crate::checkpoint::LANES;
 use crate::checkpoint::history::{Records, settle};
@@ -16,7 +15,7 @@ use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::{
     AttemptRecord, EpochRecord, Record, TaskKey, number_of, object_name,
 };
-use crate::control::{Address, AppSpec};
+use crate::control::{Address, AppSpec, Reason};
 use crate::dag::{Edge, Graph, Kind, Partitioner, Processor};
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, LogNumber, ProcessorId, TaskId};
@@ -513,8 +512,8 @@ fn the_tasks_before_come_back_if_a_new_one_fails() {
     led.broken = true;
     let scaled = led.scale("count", 3);
     let [(7, Err(why))] = &scaled[..] else { panic!("{scaled:?}") };
-    assert!(why.contains("`count` (task 2) has failed: no memory"), "{why}");
-    assert!(why.ends_with("try again"), "{why}");
+    assert!(why.text.contains("`count` (task 2) has failed: no memory"), "{why}");
+    assert!(why.text.ends_with("try again"), "{why}");
     assert_eq!(led.master.outcome(), None);
     led.commit(Epoch(5));
     assert_eq!(led.counted(), 2);
@@ -539,7 +538,7 @@ fn a_change_waits_a_moment_for_the_place_of_an_executor_without_tasks() {
 fn an_app_whose_tasks_do_not_run_is_restarted_for_a_change() {
     let mut led = Led::running();
     led.hear(Input::ExecutorLost { executor: ExecutorId(0), reason: "it was killed".into() });
-    assert_eq!(led.scale("count", 3), [(7, Err(ONLY_BY_RESTART.to_string()))]);
+    assert_eq!(led.scale("count", 3), [(7, Err(Reason::needs_restart()))]);
 }
 
 #[test]
@@ -551,7 +550,7 @@ fn a_change_that_is_not_possible_is_refused() {
     {
         let scaled = led.scale(uid, tasks);
         let [(7, Err(why))] = &scaled[..] else { panic!("{scaled:?}") };
-        assert!(why.contains(reason), "{why}");
+        assert!(why.text.contains(reason), "{why}");
     }
     assert_eq!(led.said.len(), said);
 }

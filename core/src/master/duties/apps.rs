@@ -32,6 +32,7 @@ pub(super) struct LastReport {
     pub(super) outcome: Option<AppOutcome>,
     /// What keeps the app from going on; empty if nothing does.
     pub(super) trouble: String,
+    pub(super) is_in_outage: bool,
     pub(super) demand: Option<Demand>,
     pub(super) decisions: ScalingLog,
 }
@@ -62,6 +63,7 @@ impl AppReports {
             is_on_probation,
             found,
             trouble,
+            is_in_outage,
             demand,
             outcome,
         } = report;
@@ -115,6 +117,7 @@ impl AppReports {
             is_on_probation,
             outcome,
             trouble,
+            is_in_outage,
             demand: demand.map(|it| *it),
             decisions,
         };

@@ -119,10 +119,10 @@ pub(super) fn resize<F: Faults>(
         }
         let avoid = failures.avoided(view.now, id);
         let one = request(view.inputs, id, app, Role::Executor(ExecutorId(1)));
-        let next = match F::has(Fault::StepCountsAsRestart) {
-            true => app.replacement_number(app.executors.next()),
-            false => app.executors.next(),
-        };
+        if F::has(Fault::StepCountsAsRestart) {
+            change.count_replacement(id, app);
+        }
+        let next = app.executors.next();
         growing.push(GrowingApp { request: Request { count: 1, avoid, ..one }, has, wanted, next });
     }
     if !growing.is_empty() {

@@ -129,8 +129,8 @@ pub(super) fn move_to(
             change.removed.push(moved);
         }
         Role::Executor(executor) => {
-            let fresh = app.replacement_number(app.executors.next());
-            let fresh = u32::try_from(fresh).unwrap_or(u32::MAX);
+            change.count_replacement(process.app, app);
+            let fresh = u32::try_from(app.executors.next()).unwrap_or(u32::MAX);
             // Without an app master, the app has no tasks that would have to continue.
             let replaces = app.master.is_some().then_some(executor);
             if replaces.is_none() {

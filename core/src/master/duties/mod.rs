@@ -56,7 +56,7 @@ use crate::control::{
     AppReport, ControlMessage, HealthMessage, Peer, ProcessId, RemovalReason, Reply,
     ScalingAllowance, WorkerReport,
 };
-use crate::crdt::{Lattice as _, Register, Stamp};
+use crate::crdt::{Lattice as _, Max, Register, Stamp};
 use crate::fault::Faults;
 use crate::id::{AppId, ExecutorId, MasterTerm, NodeId, RequestId};
 use crate::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
@@ -137,6 +137,13 @@ impl StateChange {
         let mut app = App::default();
         app.executors.put(executor.0.into(), &Register::new(self.stamp, assignment));
         self.app(id, &app);
+    }
+
+    /// An executor of the app replaces another one.
+    fn count_replacement(&mut self, id: AppId, app: &App) {
+        let counted = self.delta.app(id).map_or(0, |it| it.replaced_executors.0);
+        let replaced_executors = Max(app.replaced_executors.0.max(counted) + 1);
+        self.app(id, &App { replaced_executors, ..App::default() });
     }
 
     /// Tells the user that a process begins to move.
@@ -473,11 +480,13 @@ fn forget_ended(view: &LeaderView<'_>, change: &mut StateChange) {
     ended.sort_unstable();
     for (_, id) in ended.into_iter().take(many) {
         change.delta.apps.remove(id.0);
-        let key = view.state.app(id).map(App::hold_key).filter(|it| view.state.drains.contains(it));
-        let is_last =
-            |key: &NodeId| view.state.apps().all(|(it, app)| it <= id || app.hold_key() != *key);
-        if let Some(delta) = key.filter(is_last).and_then(|key| view.state.drains.removal(&key)) {
-            change.delta.drains.join(&delta);
+        let held = view.state.app(id).filter(|app| view.state.is_held(app));
+        let is_last = |folder: &&String| {
+            view.state.apps().all(|(it, app)| it <= id || app.spec().state != **folder)
+        };
+        let folder = held.map(|app| &app.spec().state).filter(is_last);
+        if let Some(delta) = folder.and_then(|folder| view.state.holds.removal(folder)) {
+            change.delta.holds.join(&delta);
         }
     }
 }

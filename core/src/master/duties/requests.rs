@@ -13,9 +13,9 @@ use super::versions::update::{call_off, update};
 use super::workers::forget_drain;
 use super::{LeaderMemory, LeaderView, StateChange, VersionIndex, WorkerReports};
 use crate::control::{AppOutcome, AppSpec, ClientRequest, DesiredState, JobArguments, Peer, Reply};
-use crate::crdt::{Lattice, Max, Register};
+use crate::crdt::{Lattice, Max, Register, Removable};
 use crate::fault::{Fault, Faults};
-use crate::id::{AppId, AppTerm, NodeId, RequestId};
+use crate::id::{AppId, AppTerm, MasterTerm, NodeId, RequestId};
 use crate::limits::EXECUTORS_PER_APP_MAX;
 use crate::limits::GRACE;
 use crate::master::state::{App, AppMasterRecord, Assignment, State, Submission};
@@ -219,7 +219,7 @@ pub(super) fn admit(
         spec.state = own_folder(id);
     }
     let seed = view.seed ^ change.stamp.term.0.rotate_left(32);
-    let goes_on = spec.part().is_some();
+    let goes_on = spec.part.is_some();
     let token = match old.filter(|old| old.outcome.is_none() && goes_on) {
         // The new version takes over executors of the old one, which know this token.
         Some(old) => old.submission().token,
@@ -254,28 +254,36 @@ fn on_drain<F: Faults>(
     if state.worker(node).is_none() && drains {
         return no_worker(node);
     }
-    if set_drained(node, drains, state, change) {
+    if set_member(&state.drains, &mut change.delta.drains, change.stamp.term, node, drains) {
         let what = if drains { "is being drained" } else { "can get work again" };
         change.notice(Level::Info, format!("{node} {what}"));
     }
     done(id, state, change)
 }
 
-/// Adds a key to [`State::drains`], or removes it. False if that changes nothing.
-pub(super) fn set_drained(
-    key: NodeId,
-    drains: bool,
-    state: &State,
-    change: &mut StateChange,
+/// Adds a key to a set of the state, or removes it, by a change of `delta`. False if that changes
+/// nothing.
+fn set_member<K: Ord + Clone>(
+    set: &Removable<K, ()>,
+    delta: &mut Removable<K, ()>,
+    term: MasterTerm,
+    key: K,
+    is_member: bool,
 ) -> bool {
-    let mut all = state.drains.clone();
-    all.join(&change.delta.drains);
-    let delta = match drains {
+    let mut all = set.clone();
+    all.join(delta);
+    let change = match is_member {
         true if all.contains(&key) => None,
-        true => Some(all.insert(change.stamp.term, key, ())),
+        true => Some(all.insert(term, key, ())),
         false => all.remove(&key),
     };
-    delta.map(|delta| change.delta.drains.join(&delta)).is_some()
+    change.map(|change| delta.join(&change)).is_some()
+}
+
+/// Holds an app and its later versions at their size, or ends that. False if that changes nothing.
+pub(super) fn set_held(app: &App, holds: bool, state: &State, change: &mut StateChange) -> bool {
+    let folder = app.spec().state.clone();
+    set_member(&state.holds, &mut change.delta.holds, change.stamp.term, folder, holds)
 }
 
 fn on_hold(
@@ -289,11 +297,11 @@ fn on_hold(
         return Reply::Done;
     }
     let Some(held) = state.app(app) else { return no_app(app) };
-    if holds && JobArguments::parse(held.spec().job_arguments()).range().is_none() {
+    if holds && JobArguments::parse(&held.spec().arguments).range().is_none() {
         let reason = format!("{app} has a fixed number of executors, so there is nothing to hold");
         return Reply::Refused { reason };
     }
-    if set_drained(held.hold_key(), holds, state, change) {
+    if set_held(held, holds, state, change) {
         let what = if holds { "is held at its size" } else { "follows its load again" };
         change.notice(Level::Info, format!("{app} {what}"));
     }
@@ -433,7 +441,8 @@ pub(super) fn check(spec: &AppSpec, scheduler: &Scheduler) -> Result<(), String>
         folder.map_or(Ok(()), |folder| check_folder(folder))?;
     }
     let labels = spec.labels.iter().map(|(name, value)| name.len() + value.len());
-    let arguments = spec.arguments.iter().map(|argument| argument.len() + 1);
+    let replaced = spec.part.iter().flat_map(|part| &part.processors);
+    let arguments = spec.arguments.iter().chain(replaced).map(|argument| argument.len() + 1);
     let texts = labels.chain(arguments).sum::<usize>() + spec.binary.len() + spec.strategy.len();
     if texts > SPEC_BYTES_MAX {
         return Err(format!(

@@ -81,7 +81,7 @@ fn trouble<'a>(apps: &'a AppReports, id: AppId, app: &App) -> Option<&'a String>
 
 /// Why the last of an app's processes that failed has ended; empty if none has.
 fn last_failure(id: AppId, app: &App) -> String {
-    let failed = app.processes(id).filter(|(_, it)| !it.reason.is_empty());
+    let failed = app.processes(id).filter(|(_, it)| !it.reason.text.is_empty());
     let Some((_, last)) = failed.max_by_key(|(_, it)| it.failures) else { return String::new() };
     match last.failures {
         0 => format!("the last restart: {}", last.reason),

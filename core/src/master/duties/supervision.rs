@@ -23,8 +23,7 @@ use super::health::eviction;
 use super::versions::update::most_failures;
 use super::{AppReports, LeaderView, StateChange, WorkerReports};
 use crate::backoff::Backoff;
-use crate::compat::ReasonKind;
-use crate::control::{AppOutcome, DesiredState, ProcessId, ProcessState, Role};
+use crate::control::{AppOutcome, DesiredState, ProcessId, ProcessState, Reason, ReasonKind, Role};
 use crate::crdt::Register;
 use crate::fault::{Fault, Faults, Rare};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId};
@@ -77,7 +76,7 @@ pub(super) enum ProcessFate {
     /// Its worker is gone, or its app master has given it up; with the reason.
     Lost(String),
     /// It has exited, did not start in time, or does not report; with the reason.
-    Failed(String),
+    Failed(Reason),
 }
 
 /// The last failure of an app's processes.
@@ -104,8 +103,8 @@ struct RestartBudget {
     most: u32,
 }
 
-fn is_outage(reason: &str) -> bool {
-    ReasonKind::of(reason) == ReasonKind::Outage
+fn is_outage(reason: &Reason) -> bool {
+    reason.kind == ReasonKind::Outage
 }
 
 /// How long a process waits for a place after the failures of its predecessors.
@@ -179,7 +178,7 @@ impl RecentFailures {
         for (_, assignment) in changed {
             let Some(node) = assignment.avoid else { continue };
             nodes.insert(node);
-            if ReasonKind::of(&assignment.reason) == ReasonKind::NodeNotReady {
+            if assignment.reason.kind == ReasonKind::NodeNotReady {
                 self.unready.insert(node, view.now);
             }
         }
@@ -268,7 +267,7 @@ impl RecentFailures {
             };
             let mut successor = executor;
             if assignment.place.is_none() && !F::has(Fault::ReuseExecutorIds) {
-                fresh = app.replacement_number(fresh);
+                change.count_replacement(id, app);
                 successor = ExecutorId(u32::try_from(fresh).unwrap_or(u32::MAX));
                 fresh += 1;
                 remove(id, executor, change);
@@ -321,7 +320,7 @@ fn end_unproven(view: &LeaderView<'_>, id: AppId, app: &App, change: &mut StateC
 /// Why the tasks of an app have failed in each try for some minutes; none if they have not.
 fn outage_of_tasks<'a>(apps: &'a AppReports, id: AppId, app: &App) -> Option<&'a String> {
     let heard = apps.heard_master(id, app.term())?;
-    (ReasonKind::of_trouble(&heard.trouble) == ReasonKind::Outage).then_some(&heard.trouble)
+    heard.is_in_outage.then_some(&heard.trouble)
 }
 
 /// Records which nodes have the app's binary: the first on which its processes listen.
@@ -365,7 +364,7 @@ fn fate(view: &LeaderView<'_>, process: ProcessId, assignment: &Assignment) -> P
                 return ProcessFate::Fine;
             }
             let seconds = START_PATIENCE.as_secs();
-            ProcessFate::Failed(format!("it did not start to listen within {seconds} s"))
+            ProcessFate::Failed(format!("it did not start to listen within {seconds} s").into())
         }
     }
 }
@@ -389,7 +388,9 @@ fn fate_of_master(
     };
     let last = view.apps.heard_master(id, term).map_or(seen.since, |heard| heard.at);
     if view.workers.is_silent(view.now, Some(last.max(seen.since))) {
-        return ProcessFate::Failed(format!("it has not reported for {} s", GRACE.as_secs()));
+        return ProcessFate::Failed(
+            format!("it has not reported for {} s", GRACE.as_secs()).into(),
+        );
     }
     fate
 }
@@ -460,13 +461,13 @@ fn next(
         ProcessFate::Failed(reason) => {
             // The executor that this one is to replace still runs, so the app can continue.
             let is_spare = assignment.replaces.is_some();
-            let failures = if is_spare || ReasonKind::of(&reason) == ReasonKind::NodeNotReady {
+            let failures = if is_spare || reason.kind == ReasonKind::NodeNotReady {
                 failures.min(LONG_LIVED_FAILURES_MAX).min(budget.most)
             } else {
                 failures
             };
             if failures > budget.most {
-                give_up(process, app, failures, &reason, change);
+                give_up(process, app, failures, &reason.text, change);
                 return None;
             }
             change.notice(Level::Warning, format!("{process} has failed: {reason}"));

@@ -370,8 +370,7 @@ fn forget_drains(state: &State, change: &mut StateChange) {
     if state.drains.len() <= DRAINS_REMEMBERED {
         return;
     }
-    let is_hold = |key: NodeId| state.apps().any(|(_, app)| app.hold_key() == key);
-    let removed = state.drains.keys().filter(|it| state.worker(**it).is_none() && !is_hold(**it));
+    let removed = state.drains.keys().filter(|it| state.worker(**it).is_none());
     let surplus = state.drains.len() - DRAINS_REMEMBERED;
     for node in removed.take(surplus) {
         forget_drain(*node, state, change);

@@ -21,6 +21,11 @@ pub(super) const KIND_DELTA: u16 = 0x5102;
 pub trait Replicated:
     Lattice + Clone + Debug + Default + PartialEq + Serialize + DeserializeOwned
 {
+    /// The state whose parts were stored in version 1; none if these are no such parts.
+    fn from_version_1(_parts: &[&[u8]]) -> Option<Self> {
+        None
+    }
+
     /// The names of the parts that this value contains. Each part is an entry of its own on disk,
     /// and an update writes only the parts that it contains. So parts should be small, but few
     /// enough to list them quickly. Example: one part for each app.

@@ -24,7 +24,7 @@ use super::voters::Voters;
 use crate::crdt::Register;
 use crate::id::{Incarnation, MasterTerm, NodeId, Token};
 use crate::request::DiskRequest;
-use crate::wire::message::{decode_message, encode_message};
+use crate::wire::message::{HEADER_BYTES, decode_message, encode_message, message_kind};
 
 /// All names of the quorum's entries begin with this. A process may have other entries on the same
 /// disk.
@@ -37,7 +37,9 @@ const PART: &str = "quorum/part/";
 const KIND_IDENTITY: u16 = 0x5111;
 const KIND_PROMISE: u16 = 0x5112;
 const KIND_HEAD: u16 = 0x5113;
-const KIND_PART: u16 = 0x5114;
+/// A disk has parts of one version only, because the first write after a migration has them all.
+const KIND_PART_VERSION_1: u16 = 0x5114;
+const KIND_PART: u16 = 0x5115;
 
 /// The cluster, node and folder that a disk belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +111,8 @@ pub(super) struct DiskContent<S> {
     pub(super) promise: TermPromise,
     pub(super) position: Position,
     pub(super) body: ReplicatedBody<S>,
+    /// The disk has the parts in an earlier version.
+    is_migrated: bool,
 }
 
 fn entry<T: DeserializeOwned>(
@@ -139,19 +143,27 @@ pub(super) fn read<S: Replicated>(
     let promise: TermPromise = entry(entries, PROMISE, KIND_PROMISE)?;
     let DiskHead { position, voters, parts } = entry(entries, HEAD, KIND_HEAD)?;
     let mut body = ReplicatedBody { voters, state: S::default() };
-    let mut found = 0;
-    for (name, _) in entries.iter().filter(|(name, _)| name.starts_with(PART)) {
-        body.state.join(&entry(entries, name, KIND_PART)?);
-        found += 1;
-    }
     let damaged = |reason| UnfitDisk::Damaged { entry: String::from(HEAD), reason };
+    let stored = entries.iter().filter(|(name, _)| name.starts_with(PART));
+    let is_old = |bytes: &&Vec<u8>| message_kind(bytes) == Ok(KIND_PART_VERSION_1);
+    let old = stored.clone().map(|(_, bytes)| bytes).filter(is_old);
+    let old: Vec<&[u8]> = old.map(|bytes| &bytes[HEADER_BYTES..]).collect();
+    let is_migrated = !old.is_empty();
+    if is_migrated {
+        let undecodable = || damaged(String::from("a part of version 1 cannot be decoded"));
+        body.state = S::from_version_1(&old).ok_or_else(undecodable)?;
+    }
+    let found = stored.clone().count();
+    for (name, _) in stored.filter(|(_, bytes)| !is_old(&bytes)) {
+        body.state.join(&entry(entries, name, KIND_PART)?);
+    }
     if found != parts {
         return Err(damaged(format!("it names {parts} parts, but the folder has {found}")));
     }
     if position.term > promise.term {
         return Err(damaged(String::from("its term is higher than the promised one")));
     }
-    Ok(DiskContent { identity, promise, position, body })
+    Ok(DiskContent { identity, promise, position, body, is_migrated })
 }
 
 /// What is on disk, and what still has to be written.
@@ -205,6 +217,7 @@ impl QuorumDisk {
             position: loaded.position,
             token: self.token,
             parts: parts.map(ToString::to_string).collect(),
+            dirty: DirtyParts { whole: loaded.is_migrated, ..DirtyParts::default() },
             ..Self::default()
         };
     }

@@ -142,7 +142,7 @@ fn what_an_app_master_says_is_shown_unless_a_process_has_failed() {
     let tell = |world: &mut Cluster| {
         let report = world.app_master(app).report();
         report.number += 1;
-        (report.records, report.trouble) = (report.committed.0, trouble.to_string());
+        (report.records, report.trouble) = (report.committed.0, trouble.into());
         let message = ControlMessage::AppReport(report.clone());
         world.tell_masters(Peer::AppMaster(app, AppTerm(1)), &message);
         world.run(millis(50));

@@ -1,16 +1,14 @@
 //! Something is away for hours that an app needs, such as a server of its input.
 
-use alloc::format;
-use alloc::string::String;
-
 use super::updates::{Cluster, SECOND, binary, reach, update, with_app};
 use super::world::{app_master, spec};
-use crate::control::{AppOutcome, AppStatus, ClientRequest, DesiredState, ProcessState, Reply};
+use crate::control::{
+    AppOutcome, AppStatus, ClientRequest, DesiredState, ProcessState, Reason, Reply,
+};
 use crate::id::AppId;
 use crate::limits::RESTARTS_MAX;
 use crate::master::duties::{INPUT_WAIT, OUTAGE_BACKOFF, RESTART_BACKOFF_MAX};
 use crate::time::Duration;
-use crate::worker::MAY_PASS;
 
 /// Longer than all tries of an app that is given up.
 const LONG: Duration = Duration::from_secs((RESTARTS_MAX as u64 + 4) * (INPUT_WAIT.as_secs() + 6));
@@ -18,7 +16,7 @@ const LONG: Duration = Duration::from_secs((RESTARTS_MAX as u64 + 4) * (INPUT_WA
 /// From now on, app masters wait for a server of the input, and then exit.
 fn lose_servers(world: &mut Cluster) {
     (world.start, world.away) = (INPUT_WAIT + SECOND, true);
-    world.reason = "no broker answers";
+    world.reason = "no broker answers".into();
 }
 
 /// The servers are back. The next app masters need no time to start.
@@ -101,7 +99,7 @@ fn the_version_before_returns_from_an_update_in_an_outage_and_waits() {
 #[test]
 fn an_app_is_tried_less_often_if_it_is_refused_at_once() {
     let (mut world, app) = with_app();
-    (world.away, world.reason) = (true, MAY_PASS);
+    (world.away, world.reason) = (true, Reason::outage("no route"));
     world.exit(app_master(app, 1));
     world.run(10 * 60 * SECOND);
     assert_eq!(world.app(app).outcome(), None);
@@ -121,29 +119,29 @@ fn an_app_is_tried_less_often_if_it_is_refused_at_once() {
 #[test]
 fn an_app_that_is_stopped_in_an_outage_fails_after_the_next_try() {
     let (mut world, app) = with_app();
-    (world.away, world.reason) = (true, MAY_PASS);
+    (world.away, world.reason) = (true, Reason::outage("no route"));
     world.exit(app_master(app, 1));
     world.run(3 * 60 * SECOND);
     assert_eq!(world.app(app).outcome(), None);
     assert_eq!(world.command(ClientRequest::Wish { app, wish: DesiredState::Stop }), Reply::Done);
     world.run(OUTAGE_BACKOFF + 2 * SECOND);
     let reason = why_failed(&world, app);
-    assert!(reason.ends_with(MAY_PASS), "{reason}");
+    assert!(reason.ends_with("this may pass: no route"), "{reason}");
 }
 
 /// What an app master reports when a task has failed in each try for some minutes.
-fn full_disk() -> String {
-    format!("{MAY_PASS}`out` (task 0) has failed 17 times in a row: the disk is full")
+fn full_disk() -> Reason {
+    Reason::outage("`out` (task 0) has failed 17 times in a row: the disk is full")
 }
 
 #[test]
 fn an_app_whose_tasks_fail_for_hours_is_shown_as_waiting() {
     let (mut world, app) = with_app();
-    for (trouble, waits) in [(full_disk(), true), (String::new(), false)] {
+    for (trouble, waits) in [(full_disk(), true), (Reason::default(), false)] {
         world.app_master(app).trouble.clone_from(&trouble);
         world.run(SECOND);
         let status = status(&mut world, app);
-        assert_eq!((status.outcome, &status.waiting), (None, &trouble));
+        assert_eq!((status.outcome, &status.waiting), (None, &trouble.text));
         let state = status.app_master.expect("it has a place").state;
         assert_eq!(state == ProcessState::Starting, waits, "{state:?}");
     }
@@ -157,11 +155,21 @@ fn the_version_before_returns_if_the_tasks_of_the_new_one_fail_in_each_try() {
     assert!(world.is_complete(new), "{:?}", world.app(new));
     world.app_master(new).trouble = full_disk();
     world.run(3 * SECOND);
-    assert_eq!(why_failed(&world, new), full_disk());
+    assert_eq!(why_failed(&world, new), full_disk().text);
     let back = AppId(new.0 + 1);
     assert!(world.is_complete(back), "{:?}", world.app(back));
     // Its disk is full, too, and it continues as soon as there is room.
     world.app_master(back).trouble = full_disk();
     world.run(3 * SECOND);
     assert_eq!((binary(&world, back), world.app(back).outcome()), (Some(&b"binary"[..]), None));
+}
+
+#[test]
+fn the_words_of_a_users_error_do_not_end_a_new_version() {
+    let (mut world, old) = with_app();
+    let new = update(&mut world, old, "second");
+    world.run(2 * SECOND);
+    world.app_master(new).trouble = full_disk().text.into();
+    world.run(3 * SECOND);
+    assert_eq!(world.app(new).outcome(), None);
 }

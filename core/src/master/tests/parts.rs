@@ -217,7 +217,7 @@ fn after_a_restart_or_a_return_the_whole_app_runs_one_binary() {
         assert_eq!(launched, [vec![], vec![], vec![1, 2]]);
         let binary: &[u8] = if restarts { b"second" } else { b"binary" };
         let submission = world.app(next).submission();
-        assert_eq!((&*submission.spec.binary, submission.spec.part()), (binary, None));
+        assert_eq!((&*submission.spec.binary, submission.spec.part.clone()), (binary, None));
         // Processes of the other versions do not get in.
         assert_ne!(submission.token, world.app(old).submission().token);
     }

@@ -2,10 +2,9 @@
 
 use super::updates::{Cluster, SECOND};
 use super::world::{app_master, spec};
-use crate::control::{ClientRequest, Reply};
+use crate::control::{ClientRequest, Reason, Reply};
 use crate::id::NodeId;
 use crate::master::duties::RESTART_BACKOFF_MAX;
-use crate::worker::NOT_READY;
 
 #[test]
 fn an_app_leaves_each_worker_on_which_it_fails() {
@@ -20,7 +19,7 @@ fn an_app_leaves_each_worker_on_which_it_fails() {
 #[test]
 fn no_app_begins_on_a_worker_that_could_run_no_process() {
     let mut world = Cluster::with_workers(1, 2, 4);
-    (world.bad, world.reason) = ([11].into(), NOT_READY);
+    (world.bad, world.reason) = ([11].into(), Reason::node_not_ready("no disk"));
     let first = world.submit(spec("first", 1));
     world.run(3 * SECOND);
     assert!(world.is_complete(first), "{:?}", world.app(first));

@@ -8,7 +8,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::world::{World, app_master, executor, spec};
-use crate::control::{Address, AppOutcome, ClientRequest, DesiredState, ProcessState, Reply};
+use crate::control::{
+    Address, AppOutcome, ClientRequest, DesiredState, ProcessState, Reason, Reply,
+};
 use crate::fault::{Fault, Faults, NoFaults};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId};
 use crate::limits::{FORGOTTEN_AFTER, GRACE, HEARTBEAT_INTERVAL, PROGRESS_EPOCHS};
@@ -16,7 +18,6 @@ use crate::master::duties::{
     ENDED_APPS_KEPT, HEALTHY_AFTER, INPUT_WAIT, RESTART_BACKOFF_MAX, RESTARTS_MAX,
 };
 use crate::time::{Duration, millis, seconds};
-use crate::worker::NOT_READY;
 
 const SECOND: Duration = seconds(1);
 
@@ -402,14 +403,14 @@ fn an_old_report_that_a_new_leader_hears_is_no_lost_epoch() {
 #[test]
 fn an_app_waits_until_a_node_is_ready_however_long_that_takes() {
     let (mut world, app) = with_app(2, 1);
-    (world.crash, world.reason) = (true, NOT_READY);
+    (world.crash, world.reason) = (true, Reason::node_not_ready("no disk"));
     world.exit(executor(app, 1));
     world.exit(app_master(app, 1));
     world.run(3 * RESTARTS_MAX * RESTART_BACKOFF_MAX);
     assert_eq!(world.app(app).outcome(), None);
     let Reply::Apps { apps, .. } = world.command(ClientRequest::Apps) else { panic!() };
-    assert!(apps[0].waiting.contains(NOT_READY), "{}", apps[0].waiting);
-    (world.crash, world.reason) = (false, "signal 9");
+    assert!(apps[0].waiting.contains("cannot run processes now"), "{}", apps[0].waiting);
+    (world.crash, world.reason) = (false, "signal 9".into());
     world.run(2 * RESTART_BACKOFF_MAX + SECOND);
     assert!(world.is_complete(app));
 }
@@ -517,7 +518,7 @@ fn an_executor_that_ends_has_failed_even_if_its_app_master_gives_it_up_first() {
         world.run(millis(50));
     }
     let (_, assignment) = world.app(app).executors().next().unwrap();
-    assert_eq!((assignment.failures, assignment.reason.as_str()), (4, "signal 9"));
+    assert_eq!((assignment.failures, &*assignment.reason.text), (4, "signal 9"));
 }
 
 #[test]

@@ -10,8 +10,8 @@ use core::fmt::Debug;
 
 use crate::control::{
     Address, AppOrders, AppOutcome, AppReport, AppSpec, ClientRequest, ControlMessage, Demand,
-    DesiredState, FoundEpoch, Grant, LaunchOrder, Peer, ProcessId, ProcessState, Reply, Resources,
-    Role, ScalingAllowance,
+    DesiredState, FoundEpoch, Grant, LaunchOrder, Peer, ProcessId, ProcessState, Reason,
+    ReasonKind, Reply, Resources, Role, ScalingAllowance,
 };
 use crate::fault::Faults;
 use crate::id::{
@@ -46,7 +46,7 @@ pub(super) struct Child {
     /// What an app master finds in the commit log. It reports this when it has reached that epoch.
     pub(super) found: FoundEpoch,
     /// What an app master says that keeps its app from going on; empty if nothing does.
-    pub(super) trouble: String,
+    pub(super) trouble: Reason,
     pub(super) demand: Option<Demand>,
     pub(super) silent: bool,
     pub(super) heard: Option<AppOrders>,
@@ -111,7 +111,7 @@ pub(super) struct World<F: Faults> {
     /// The same for all processes on these workers.
     pub(super) bad: BTreeSet<u64>,
     /// The reason for which processes exit by themselves.
-    pub(super) reason: &'static str,
+    pub(super) reason: Reason,
     /// If set, app masters ignore orders to stop their apps.
     pub(super) stubborn: bool,
     /// A process that cannot be killed.
@@ -154,7 +154,7 @@ impl<F: Faults + Debug> World<F> {
             crash: false,
             away: false,
             bad: BTreeSet::new(),
-            reason: "signal 9",
+            reason: "signal 9".into(),
             stubborn: false,
             hangs: None,
             followed: BTreeSet::new(),
@@ -229,7 +229,7 @@ impl<F: Faults + Debug> World<F> {
         let found = self.children.keys().find(|(_, it)| *it == process).copied();
         let (worker, _) = found.expect("the process runs");
         self.children.remove(&(worker, process));
-        let reason = self.reason.to_string();
+        let reason = self.reason.clone();
         self.worker_hears(worker, WorkerInput::ChildExited { process, reason });
     }
 
@@ -445,7 +445,7 @@ impl<F: Faults + Debug> World<F> {
                 WorkerEffect::Kill(process) if self.hangs == Some(process) => {}
                 WorkerEffect::Kill(process) => {
                     self.children.remove(&(node, process));
-                    let reason = "told to".to_string();
+                    let reason = "told to".into();
                     self.worker_hears(node, WorkerInput::ChildExited { process, reason });
                 }
                 WorkerEffect::Notice(notice) => self.notices.push(notice.text),
@@ -472,7 +472,7 @@ impl<F: Faults + Debug> World<F> {
             report_at,
             records: None,
             found,
-            trouble: String::new(),
+            trouble: Reason::default(),
             demand: None,
             silent: false,
             heard: None,
@@ -627,7 +627,8 @@ impl Child {
         ControlMessage::AppReport(AppReport {
             records: self.records.unwrap_or(committed.0),
             found: if committed >= self.found.epoch { self.found } else { FoundEpoch::default() },
-            trouble: self.trouble.clone(),
+            trouble: self.trouble.text.clone(),
+            is_in_outage: self.trouble.kind == ReasonKind::Outage,
             demand: self.demand.clone().map(Box::new),
             ..self.report.clone()
         })

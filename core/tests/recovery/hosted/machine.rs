@@ -236,7 +236,7 @@ impl Machine {
         }
         self.held.remove(&id);
         let (process, parent) = host.child.expect("a node does not end");
-        self.hear(parent, ProcessInput::ChildExited { process, reason });
+        self.hear(parent, ProcessInput::ChildExited { process, reason: reason.into() });
     }
 
     fn unplug(&mut self, id: u64, connection: ConnectionId) {
@@ -371,7 +371,7 @@ impl Machine {
                     assert!(before.is_none(), "a command is answered once");
                 }
                 ProcessEffect::Notice(notice) => self.notices.push(notice.text),
-                ProcessEffect::Exit { reason } => self.die(id, reason),
+                ProcessEffect::Exit { reason } => self.die(id, reason.text),
             }
         }
     }

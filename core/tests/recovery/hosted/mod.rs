@@ -170,10 +170,10 @@ fn whoever_is_asked_for_what_it_does_not_do_says_who_does() {
         Command::Request { id: gear_core::id::RequestId::default(), request: ClientRequest::Apps },
     );
     let Answer::Refused { reason } = request else { panic!("{request:?}") };
-    assert!(reason.contains("ask a node"), "{reason}");
+    assert!(reason.text.contains("ask a node"), "{reason}");
     let savepoint = machine.command(1, Command::Savepoint { name: "x".into() });
     let Answer::Refused { reason } = savepoint else { panic!("{savepoint:?}") };
-    assert!(reason.contains("ask the app master"), "{reason}");
+    assert!(reason.text.contains("ask the app master"), "{reason}");
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn a_node_finds_the_master_that_has_moved_and_says_when_there_is_none() {
     let id = gear_core::id::RequestId::default();
     let ask = || Command::Request { id, request: ClientRequest::Cluster };
     let Answer::Refused { reason } = machine.command(2, ask()) else { panic!("no master answers") };
-    assert!(reason.contains("node 1 at elsewhere"), "{reason}");
+    assert!(reason.text.contains("node 1 at elsewhere"), "{reason}");
     machine.known(2, 1);
     let Answer::Reply(Reply::Cluster(status)) = machine.command(2, ask()) else {
         panic!("it is found")
@@ -387,7 +387,7 @@ fn a_sink_shows_its_last_records_while_executors_are_held_up() {
     };
     assert_eq!(tail(&mut machine, "counts"), Ok(20));
     for other in ["count", "nothing"] {
-        assert!(tail(&mut machine, other).is_err_and(|it| it.contains("has no sink")));
+        assert!(tail(&mut machine, other).is_err_and(|it| it.text.contains("has no sink")));
     }
     let executors =
         machine.children().into_iter().filter(|it| matches!(it.1.role, Role::Executor(_)));
@@ -398,7 +398,7 @@ fn a_sink_shows_its_last_records_while_executors_are_held_up() {
             Duration::from_secs(6),
             Some(TaskId { processor: ProcessorId(0), index: 0 }),
         );
-        tail(&mut machine, "counts").map_err(|it| it.contains("is busy or lost"))
+        tail(&mut machine, "counts").map_err(|it| it.text.contains("is busy or lost"))
     });
     assert_eq!(answers.collect::<Vec<_>>(), [Ok(20), Err(true)]);
     finish(&mut machine, app);

@@ -164,7 +164,7 @@ impl Api {
                 Ok(reply)
             }
             // The node itself refuses a request only if it has found no leader.
-            Answer::Refused { reason } => Err(Problem::new(Code::NoLeader, reason)),
+            Answer::Refused { reason } => Err(Problem::new(Code::NoLeader, reason.text)),
             other => Err(Problem::of_answer(&other)),
         }
     }
@@ -281,7 +281,7 @@ fn word_for_cluster(app: &mut AppStatus) {
     }
     for grant in app.executors.values_mut().chain(&mut app.app_master) {
         if let ProcessState::Exited { reason } = &mut grant.state {
-            for_cluster(reason);
+            for_cluster(&mut reason.text);
         }
     }
 }

@@ -6,8 +6,6 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use gear_core::compat::{Reason, Remedy};
-use gear_core::control::DROP_STATE;
 use serde::Serialize;
 
 use super::apps::{AppName, dated, look_until, may_pass, past, path};
@@ -186,18 +184,7 @@ pub(super) async fn scale(client: &Client, what: &Scale, out: Output<'_>) -> Cli
 
 pub(super) async fn rollback(client: &Client, what: &Rollback, out: Output<'_>) -> CliResult {
     let request = RollbackRequest { to: what.to };
-    let app = &what.app;
-    let changed = change(client, app, "rollback", &request, what.dry_run, what.no_wait, out).await;
-    changed.map_err(|error| {
-        if Reason::parse(&error.to_string()).remedy != Some(Remedy::DropState) {
-            return error;
-        }
-        let hint = format!(
-            "a rollback takes no arguments, so run `gear-node update {app} BINARY -- ARGS \
-             {DROP_STATE}` with the binary and the arguments of the earlier version"
-        );
-        with_hint(error, &hint)
-    })
+    change(client, &what.app, "rollback", &request, what.dry_run, what.no_wait, out).await
 }
 
 /// The error with what else the user has to know. The exit code stays.

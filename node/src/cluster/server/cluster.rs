@@ -125,7 +125,7 @@ impl Cluster {
         let refused = |reason: String| Reply::Refused { reason };
         match self.ask(id, request).await {
             Answer::Reply(reply) => reply,
-            Answer::Refused { reason } => refused(reason),
+            Answer::Refused { reason } => refused(reason.text),
             other => {
                 tracing::error!(target: "gear", ?other, "unexpected answer to a request");
                 refused(
@@ -155,7 +155,7 @@ impl Cluster {
 
     /// Sends a command to this node. `silence` is the error message if it does not answer.
     async fn command(&self, command: Command, silence: &str) -> Answer {
-        let refused = |reason: String| Answer::Refused { reason };
+        let refused = |reason: String| Answer::Refused { reason: reason.into() };
         let Some((_, handle)) = self.0.formed.get() else {
             return refused(self.0.waits.lock().unwrap_or_else(PoisonError::into_inner).clone());
         };

@@ -94,7 +94,7 @@ impl Control {
                     biased;
                     _ = stopped => {}
                     reason = spawned(running.run()) => {
-                        let _ = ending.send(reason);
+                        let _ = ending.send(reason.text);
                     }
                     // The end of the thread says that it has failed.
                     _ = answers => {}

@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn a_node_waits_for_as_long_as_its_work_can_move() {
         let runs = [ProcessState::Starting];
-        let exited = [ProcessState::Exited { reason: String::new() }];
+        let exited = [ProcessState::Exited { reason: String::new().into() }];
         let of = |workers| drain_state(&cluster(workers), NodeId(0));
         assert_eq!(of(vec![worker(&runs), worker(&[])]), DrainState::CanMove);
         assert_eq!(of(vec![worker(&[]), worker(&runs)]), DrainState::Idle);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use gear_core::control::{ClientRequest, Reply};
+use gear_core::control::{ClientRequest, Reason, Reply};
 use gear_core::host::process::Answer;
 use tokio::time::{Instant, sleep};
 
@@ -40,8 +40,8 @@ pub(super) async fn keep(cluster: Cluster) {
 
 async fn claim(cluster: &Cluster) {
     let mut told = Instant::now();
-    while let Answer::Refused { reason } | Answer::Reply(Reply::Refused { reason }) =
-        cluster.claim_vote().await
+    while let Answer::Refused { reason: Reason { text: reason, .. } }
+    | Answer::Reply(Reply::Refused { reason }) = cluster.claim_vote().await
     {
         let why = format!("this node is one of --voters, and waits for its vote: {reason}");
         if told.elapsed() >= WARNING_INTERVAL {

@@ -1,7 +1,6 @@
 //! The child processes of a node: launches the binaries of jobs, watches them, and ends them.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -12,8 +11,8 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use gear_core::compat::{Reason, ReasonKind};
 use gear_core::control::{Address, LaunchOrder, ProcessId, Role};
+use gear_core::control::{Reason, ReasonKind};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{Incarnation, NodeId};
 use gear_core::link::handshake::VERSIONS;
@@ -131,8 +130,8 @@ impl gear_net::Children for Children {
         self.tasks.spawn_local(async move {
             let child = ChildProcess { config, process, launch, events };
             let mut reason = child.run(order, asked, &end).await;
-            for_cluster(&mut reason);
-            let reason = shortened(reason);
+            for_cluster(&mut reason.text);
+            let reason = Reason { text: shortened(reason.text), ..reason };
             child.note(|info| {
                 info.state = ChildState::Exited { reason: reason.clone(), at: SystemTime::now() };
             });
@@ -209,7 +208,7 @@ impl ChildProcess {
         order: LaunchOrder,
         mut asked: mpsc::Receiver<PendingCommand>,
         end: &Notify,
-    ) -> String {
+    ) -> Reason {
         let started = tokio::select! {
             biased;
             () = end.notified() => return "it was stopped before it had started".into(),
@@ -217,8 +216,8 @@ impl ChildProcess {
         };
         let mut started = match started {
             Ok(started) => started,
-            Err(reason) if ReasonKind::of(&reason) == ReasonKind::NodeNotReady => return reason,
-            Err(reason) => return format!("it could not be launched: {reason}"),
+            Err(reason) if reason.kind == ReasonKind::NodeNotReady => return reason,
+            Err(reason) => return format!("it could not be launched: {reason}").into(),
         };
         let mut channel = ChildChannel::default();
         let mut looks = interval(STATUS_INTERVAL);
@@ -229,7 +228,7 @@ impl ChildProcess {
                 biased;
                 status = started.child.wait() => break status,
                 () = end.notified() => {
-                    channel.reason = Some(Reason::new(ReasonKind::Stopped, "").to_string());
+                    channel.reason = Some(Reason::new(ReasonKind::Stopped, "it was stopped by its node"));
                     kill(&started.child);
                 }
                 Some(message) = started.messages.recv() => self.on_message(message, &mut channel),
@@ -241,7 +240,7 @@ impl ChildProcess {
                     if !channel.listens && begun.elapsed() > START_TIMEOUT {
                         let most = START_TIMEOUT.as_secs();
                         let reason = format!("it did not start to listen within {most} s");
-                        channel.reason = Some(reason);
+                        channel.reason = Some(reason.into());
                         kill(&started.child);
                     }
                 }
@@ -249,17 +248,17 @@ impl ChildProcess {
         };
         let killed = started.group.as_ref().and_then(ProcessCgroup::killed_for_memory);
         let said = started.finish(|message| self.on_message(message, &mut channel)).await;
-        killed.or(channel.reason).unwrap_or_else(|| {
+        killed.map(Reason::from).or(channel.reason).unwrap_or_else(|| {
             if !channel.listens && status.as_ref().is_ok_and(|it| it.code() == Some(NO_WORKER)) {
-                return other_protocol("its program was built with another version of Gear");
+                return other_protocol("its program was built with another version of Gear").into();
             }
             let how = match status {
                 Ok(status) => describe(status),
                 Err(error) => format!("its exit status is unknown: {error}"),
             };
             match said {
-                Some(line) => format!("{how}; {LOG_FOLLOWS}{line}"),
-                None => how,
+                Some(line) => format!("{how}; {LOG_FOLLOWS}{line}").into(),
+                None => how.into(),
             }
         })
     }
@@ -293,14 +292,14 @@ impl ChildProcess {
     }
 
     /// Starts the binary, and tells it what to run.
-    async fn start(&self, order: LaunchOrder) -> Result<RunningChild, String> {
+    async fn start(&self, order: LaunchOrder) -> Result<RunningChild, Reason> {
         if let Some(store) = &self.config.store
             && let Some(reason) = store.lost().await
         {
-            return Err(not_ready(reason));
+            return Err(Reason::node_not_ready(reason));
         }
         if let Some(reason) = self.config.expiry.expired(SystemTime::now()) {
-            return Err(not_ready(reason));
+            return Err(Reason::node_not_ready(reason));
         }
         let binary = self.config.binaries.get(&order.spec.binary).await;
         let binary = binary.map_err(|error| cannot_get(&error))?;
@@ -310,10 +309,14 @@ impl ChildProcess {
         let log = LogWriter::open(self.config.logs.clone(), self.process, echo, runs).await;
         let log = log.map_err(|error| {
             let logs = self.config.logs.display();
-            not_ready(format_args!("no log can be written to {logs}: {error}{}", advice(&error)))
+            Reason::node_not_ready(format_args!(
+                "no log can be written to {logs}: {error}{}",
+                advice(&error)
+            ))
         })?;
         let log = Rc::new(log);
-        let failed = |error: io::Error| not_ready(format_args!("{error}{}", advice(&error)));
+        let failed =
+            |error: io::Error| Reason::node_not_ready(format_args!("{error}{}", advice(&error)));
         let (here, there) = std::os::unix::net::UnixStream::pair().map_err(failed)?;
         here.set_nonblocking(true).map_err(failed)?;
         let here = UnixStream::from_std(here).map_err(failed)?;
@@ -324,7 +327,7 @@ impl ChildProcess {
         self.note(|info| info.pid = child.id());
         // The process is still waiting for its launch message, so it has neither used memory nor
         // started other programs.
-        let group = self.confine(&order, child.id()).map_err(not_ready)?;
+        let group = self.confine(&order, child.id()).map_err(Reason::node_not_ready)?;
         let launch = ToChild::Launch(Box::new(self.config.launch(order)));
         let (reading, writing) = here.into_split();
         let (received, messages) = mpsc::channel(MESSAGES_MAX);
@@ -384,7 +387,7 @@ struct ChildChannel {
     /// Number of commands that were sent.
     number: u64,
     asked: BTreeMap<u64, oneshot::Sender<Answer>>,
-    reason: Option<String>,
+    reason: Option<Reason>,
 }
 
 impl ChildChannel {
@@ -411,30 +414,24 @@ impl ChildChannel {
     }
 }
 
-/// Why a process cannot be launched here, for a reason that concerns the whole node. The masters
-/// then try again for as long as it lasts, and do not give up the app.
-fn not_ready(reason: impl Display) -> String {
-    Reason::new(ReasonKind::NodeNotReady, &reason).to_string()
-}
-
 /// Why there is no binary to run.
-fn cannot_get(error: &BinaryError) -> String {
+fn cannot_get(error: &BinaryError) -> Reason {
     match error {
-        BinaryError::Io { .. } => not_ready(error),
+        BinaryError::Io { .. } => Reason::node_not_ready(error),
         // Without room for a new version, the node may still have the binary of the one before. The
         // masters return to that after a few failures.
-        _ => error.to_string(),
+        _ => error.to_string().into(),
     }
 }
 
 /// Why a binary cannot be run.
-fn cannot_run(binary: &Path, error: &io::Error) -> String {
+fn cannot_run(binary: &Path, error: &io::Error) -> Reason {
     let reason = format!("{}: {error}{}", binary.display(), how_to_run(error));
     match error.raw_os_error().map(Errno::from_raw_os_error) {
         // Another try on this node ends the same way: most often, the binary does not fit the
         // machine.
-        None | Some(Errno::NOENT | Errno::NOEXEC) => reason,
-        Some(_) => not_ready(reason),
+        None | Some(Errno::NOENT | Errno::NOEXEC) => reason.into(),
+        Some(_) => Reason::node_not_ready(reason),
     }
 }
 
@@ -511,7 +508,7 @@ async fn receive_messages(mut from: OwnedReadHalf, received: mpsc::Sender<FromCh
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return,
             Err(error) => {
                 let reason = format!("its messages do not fit this version of Gear: {error}");
-                let _ = received.send(FromChild::Ended { reason }).await;
+                let _ = received.send(FromChild::Ended { reason: reason.into() }).await;
                 return;
             }
         }
@@ -571,7 +568,6 @@ const fn name_of(signal: i32) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gear_core::compat::NOT_READY;
 
     #[test]
     fn the_dashboard_knows_the_words_before_a_quoted_log() {
@@ -614,13 +610,16 @@ mod tests {
         let reason = |errno: Errno| cannot_run(Path::new("/data/binaries/a"), &errno.into());
         for errno in [Errno::ACCESS, Errno::AGAIN, Errno::MFILE, Errno::NOMEM] {
             let reason = reason(errno);
-            assert!(reason.starts_with(NOT_READY) && reason.contains("/binaries/a"), "{reason}");
+            assert!(
+                reason.kind == ReasonKind::NodeNotReady && reason.text.contains("/binaries/a"),
+                "{reason}"
+            );
         }
-        assert!(reason(Errno::ACCESS).contains("noexec"));
+        assert!(reason(Errno::ACCESS).text.contains("noexec"));
         // The binary does not fit the machine.
         let unfit = [reason(Errno::NOENT), reason(Errno::NOEXEC)];
-        assert!(unfit.iter().all(|it| it.starts_with("/data/binaries/a")), "{unfit:?}");
-        assert!(unfit[0].contains("dynamic loader"), "{unfit:?}");
+        assert!(unfit.iter().all(|it| it.kind == ReasonKind::Other), "{unfit:?}");
+        assert!(unfit[0].text.contains("dynamic loader"), "{unfit:?}");
     }
 
     #[test]
@@ -628,9 +627,9 @@ mod tests {
         let path = PathBuf::from("/data/binaries/a");
         let full = BinaryError::Full { path: path.clone(), error: Errno::NOSPC.into() };
         let full = cannot_get(&full);
-        assert!(full.contains("make room") && !full.starts_with(NOT_READY), "{full}");
+        assert!(full.text.contains("make room") && full.kind == ReasonKind::Other, "{full}");
         let broken = cannot_get(&BinaryError::Io { path, error: Errno::IO.into() });
-        assert!(broken.starts_with(NOT_READY), "{broken}");
+        assert_eq!(broken.kind, ReasonKind::NodeNotReady);
     }
 
     #[tokio::test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use gear_core::control::{Address, ProcessId};
+use gear_core::control::{Address, ProcessId, Reason};
 use gear_core::host::figures::{AppFigures, ProcessFigures};
 use gear_core::host::process::{Answer, Command};
 use gear_core::limits::{PAUSE_DEADLINE, SAVEPOINT_DEADLINE, SCALE_DEADLINE};
@@ -37,7 +37,7 @@ pub(crate) enum ChildState {
     /// It has ended.
     Exited {
         /// The reason, for the user.
-        reason: String,
+        reason: Reason,
         /// When.
         at: SystemTime,
     },
@@ -130,7 +130,7 @@ impl ChildTable {
 
     /// Sends a command to a process on this node, and waits for the answer.
     pub(crate) async fn command(&self, process: ProcessId, command: Command) -> Answer {
-        let refused = |reason: String| Answer::Refused { reason };
+        let refused = |reason: String| Answer::Refused { reason: reason.into() };
         let commands = self.lock().get(&process).map(|entry| entry.commands.clone());
         let Some(commands) = commands else {
             return refused(format!("the {process} is not running on this node"));
@@ -224,18 +224,22 @@ mod tests {
         assert_eq!(list.len(), ENDED_MAX + 1);
         assert!(list.contains_key(&running) && !list.contains_key(&process(0)));
         let exits = table.exits();
-        assert!(exits.len() == ENDED_MAX && exits.iter().all(|it| it.reason == "over"));
+        assert!(exits.len() == ENDED_MAX && exits.iter().all(|it| it.reason == "over".into()));
     }
 
     #[tokio::test]
     async fn who_is_gone_or_unknown_is_not_waited_for() {
         let table = ChildTable::default();
         let unknown = table.command(process(1), Command::Status).await;
-        assert!(matches!(unknown, Answer::Refused { reason } if reason.contains("is not running")));
+        assert!(
+            matches!(unknown, Answer::Refused { reason } if reason.text.contains("is not running"))
+        );
         let asked = table.starts(process(1), 1);
         let asking = table.command(process(1), Command::Status);
         drop(asked);
-        assert!(matches!(asking.await, Answer::Refused { reason } if reason.contains("ended")));
+        assert!(
+            matches!(asking.await, Answer::Refused { reason } if reason.text.contains("ended"))
+        );
     }
 
     #[test]

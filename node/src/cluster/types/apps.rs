@@ -129,7 +129,7 @@ impl From<&AppSpec> for Spec {
     fn from(of: &AppSpec) -> Self {
         Self {
             binary: hex(&of.binary),
-            arguments: of.job_arguments().to_vec(),
+            arguments: of.arguments.clone(),
             executors: of.executors,
             executor: of.executor.into(),
             app_master: of.app_master.into(),
@@ -169,7 +169,7 @@ impl PlacedProcess {
             ProcessState::Starting => ("starting", None),
             ProcessState::Running { address } => ("running", Some(address.0.clone())),
             ProcessState::Exited { reason } => {
-                let mut reason = reason.clone();
+                let mut reason = reason.text.clone();
                 crate::dashboard::confidential::hide(&mut reason);
                 ("exited", Some(reason))
             }

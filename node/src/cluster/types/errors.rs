@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use gear_core::control::Reply;
+use gear_core::control::{Reason, ReasonKind, Reply};
 use gear_core::host::process::Answer;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -31,6 +31,11 @@ pub enum Code {
     NoSuchMethod,
     /// The request cannot be fulfilled in the current state; it may succeed later.
     Refused,
+    /// Another change of the app's parallelism is under way: try again.
+    ScalingUnderWay,
+    /// The app gets another parallelism only by a restart. The node that has forwarded the request
+    /// carries that out.
+    NeedsRestart,
     /// The body is larger than allowed.
     TooLarge,
     /// The binary cannot run on this node, or its content does not match its name.
@@ -59,7 +64,7 @@ impl Code {
             Self::UnknownHost => StatusCode::MISDIRECTED_REQUEST,
             Self::NotFound => StatusCode::NOT_FOUND,
             Self::NoSuchMethod => StatusCode::METHOD_NOT_ALLOWED,
-            Self::Refused => StatusCode::CONFLICT,
+            Self::Refused | Self::ScalingUnderWay | Self::NeedsRestart => StatusCode::CONFLICT,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::BadBinary | Self::BadJob => StatusCode::UNPROCESSABLE_ENTITY,
             Self::NoLeader => StatusCode::SERVICE_UNAVAILABLE,
@@ -79,6 +84,8 @@ impl Code {
             Self::NotFound => "Not found",
             Self::NoSuchMethod => "No such method",
             Self::Refused => "Refused",
+            Self::ScalingUnderWay => "The app is being scaled",
+            Self::NeedsRestart => "The app needs a restart",
             Self::TooLarge => "Too large",
             Self::BadBinary => "The binary cannot be used",
             Self::BadJob => "The job cannot be described",
@@ -157,9 +164,19 @@ impl Problem {
     pub(crate) fn of_answer(answer: &Answer) -> Self {
         match answer {
             Answer::Reply(reply) => Self::of_reply(reply),
-            Answer::Refused { reason } => Self::new(Code::Refused, reason),
+            Answer::Refused { reason } => Self::of_reason(reason),
             other => Self::unexpected(other),
         }
+    }
+
+    /// The problem for a command that a process has refused.
+    pub(crate) fn of_reason(reason: &Reason) -> Self {
+        let code = match reason.kind {
+            ReasonKind::ScalingUnderWay => Code::ScalingUnderWay,
+            ReasonKind::NeedsRestart => Code::NeedsRestart,
+            _ => Code::Refused,
+        };
+        Self::new(code, &reason.text)
     }
 
     fn unexpected(said: &impl std::fmt::Debug) -> Self {

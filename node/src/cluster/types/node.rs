@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use gear_core::control::ProcessId;
+use gear_core::control::{ProcessId, Reason};
 use gear_core::host::figures::{AppFigures, ProcessFigures};
 use gear_core::id::NodeId;
 
@@ -47,7 +47,7 @@ pub(crate) struct ProcessExit {
     /// When it has ended.
     pub at: SystemTime,
     /// Why, for the user.
-    pub reason: String,
+    pub reason: Reason,
 }
 
 /// Connections and datagrams that a node has rejected because they were not from its cluster, or

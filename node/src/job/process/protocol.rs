@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 
-use gear_core::control::{Address, LaunchOrder};
+use gear_core::control::{Address, LaunchOrder, Reason};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{Incarnation, NodeId};
 use gear_core::limits::MESSAGE_BYTES_MAX;
@@ -58,7 +58,7 @@ pub(crate) enum FromChild {
     /// The child ends, or cannot start.
     Ended {
         /// The reason, for the user.
-        reason: String,
+        reason: Reason,
     },
 }
 
@@ -138,13 +138,13 @@ mod tests {
         let (mut here, mut there) = tokio::io::duplex(7);
         let writing = tokio::spawn(async move {
             write(&mut here, &said()).await.expect("it is heard");
-            let ended = FromChild::Ended { reason: "x".repeat(10_000) };
+            let ended = FromChild::Ended { reason: "x".repeat(10_000).into() };
             write(&mut here, &ended).await.expect("it is heard");
         });
         let first: Option<FromChild> = read(&mut there).await.expect("it is sound");
         assert!(matches!(first, Some(FromChild::Running { .. })));
         let second: Option<FromChild> = read(&mut there).await.expect("it is sound");
-        assert!(matches!(second, Some(FromChild::Ended { reason }) if reason.len() == 10_000));
+        assert!(matches!(second, Some(FromChild::Ended { reason }) if reason.text.len() == 10_000));
         writing.await.expect("it has no reason to fail");
         assert!(read::<FromChild>(&mut there).await.expect("it is over").is_none());
     }

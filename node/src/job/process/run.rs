@@ -9,8 +9,7 @@ use std::time::Instant;
 use gear_connectors::driver::Registry;
 use gear_core::checkpoint::plan::AppPlan;
 use gear_core::checkpoint::record::{FOLDER, Identity};
-use gear_core::compat::Reason;
-use gear_core::control::{Address, LaunchOrder, Role};
+use gear_core::control::{Address, LaunchOrder, Reason, ReasonKind, Role};
 use gear_core::effect::StoreRequest;
 use gear_core::executor::{PreparedState, Program};
 use gear_core::host::process::Process;
@@ -32,7 +31,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::ports::{JobPorts, cannot_listen};
+use super::ports::JobPorts;
 use super::protocol::{FromChild, Launch, NO_WORKER, ToChild, read, write};
 use super::watch::WatchedGuard;
 use super::watchdog::run_watchdog;
@@ -79,7 +78,7 @@ pub(crate) fn run(name: &str, parse: &Parse<'_>) -> ExitCode {
                    process's log"
             .into(),
     };
-    for_cluster(&mut reason);
+    for_cluster(&mut reason.text);
     tracing::info!(target: "gear", "this process is ending: {reason}");
     worker.end(reason);
     ExitCode::SUCCESS
@@ -145,7 +144,7 @@ impl Worker {
     }
 
     /// Reports why this process ends, and waits until the message is written.
-    fn end(self, reason: String) {
+    fn end(self, reason: Reason) {
         let (written, done) = oneshot::channel();
         let _ = self.say.send((FromChild::Ended { reason }, Some(written)));
         let _ = done.blocking_recv();
@@ -205,9 +204,9 @@ fn run_role(
     parse: &Parse<'_>,
     services: &Runtime,
     worker: &mut Worker,
-) -> Result<String, String> {
+) -> Result<Reason, Reason> {
     let spec = &launch.order.spec;
-    let called = parse(spec.job_arguments()).map_err(|error| error.to_string())?;
+    let called = parse(&spec.arguments).map_err(|error| error.to_string())?;
     let (job, followers) = called.build_for_range(name).map_err(|error| error.to_string())?;
     let store = CheckpointStore::open(&launch.checkpoints).map_err(|error| error.to_string())?;
     // All processes of an app write to its output, and an app that replaces it has the same state.
@@ -230,12 +229,15 @@ fn run_role(
                 Ok(plan) => (plan, None),
                 Err(error) => {
                     let RunError::Source { error: cause, .. } = &error else {
-                        return Err(error.to_string());
+                        return Err(error.to_string().into());
                     };
                     let list = StoreRequest::List { prefix: FOLDER.to_owned() };
                     let list_log = || erased::block_on(services, perform(&*objects, list));
                     if let Some(kind) = exit_without_input(term, cause.kind, list_log) {
-                        return Err(Reason::new(kind, &error).to_string());
+                        return Err(match kind {
+                            ReasonKind::Outage => Reason::outage(error),
+                            kind => Reason::new(kind, error.to_string()),
+                        });
                     }
                     (AppPlan::new(Identity::default(), 0), Some(error.to_string()))
                 }
@@ -314,7 +316,7 @@ struct ProcessDrivers {
 
 impl ProcessDrivers {
     /// Runs a process on this thread until it ends, and returns the reason.
-    fn run<P: Process + 'static>(self, process: P, worker: &mut Worker) -> Result<String, String> {
+    fn run<P: Process + 'static>(self, process: P, worker: &mut Worker) -> Result<Reason, Reason> {
         let Self { wiring, folder, at, store, io, guard } = self;
         let connected = match folder {
             None => wiring.connect(),
@@ -322,7 +324,8 @@ impl ProcessDrivers {
         };
         let (runtime, transport) = connected.map_err(|error| error.to_string())?;
         runtime.block_on(async {
-            let listener = at.listen(&transport).await.map_err(|error| cannot_listen(&error))?;
+            // That is not the fault of the app, so the masters keep trying.
+            let listener = at.listen(&transport).await.map_err(Reason::node_not_ready)?;
             let address = Listener::<ProcessTransport>::address(&listener);
             let drivers = of_job(transport, store, io, guard);
             // Credit bounds what a link sends. A time slice of a source may still emit 256 records

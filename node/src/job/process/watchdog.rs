@@ -3,13 +3,13 @@
 use std::sync::mpsc::{Sender, channel};
 
 use gear_connectors::schemes::AnyFiles;
-use gear_core::control::Address;
+use gear_core::control::{Address, Reason};
 use gear_core::host::PulseProcess;
 use gear_net::clock::SystemClock;
 use gear_net::runtime::spawned;
 use gear_net::{Drivers, EventLoop, Limits, Listener, Platform, Transport};
 
-use super::ports::{JobPorts, cannot_listen};
+use super::ports::JobPorts;
 use super::watch::WatchdogGuard;
 use crate::runtime::drivers::transport::{ProcessTransport, TransportConfig};
 use crate::runtime::drivers::{Nothing, notice};
@@ -35,7 +35,7 @@ pub(super) fn run_watchdog(
     wiring: TransportConfig,
     at: JobPorts,
     guard: WatchdogGuard,
-) -> Result<Address, String> {
+) -> Result<Address, Reason> {
     let (started, starting) = channel();
     let thread = std::thread::Builder::new().name("gear-watchdog".into());
     let spawned = thread.spawn(move || {
@@ -53,11 +53,11 @@ fn run(
     wiring: &TransportConfig,
     at: &JobPorts,
     guard: WatchdogGuard,
-    started: &Sender<Result<Address, String>>,
-) -> Result<(), String> {
+    started: &Sender<Result<Address, Reason>>,
+) -> Result<(), Reason> {
     let (runtime, transport) = wiring.connect().map_err(|error| error.to_string())?;
     runtime.block_on(async {
-        let listener = at.listen(&transport).await.map_err(|error| cannot_listen(&error))?;
+        let listener = at.listen(&transport).await.map_err(Reason::node_not_ready)?;
         let address = Listener::<ProcessTransport>::address(&listener);
         // This fails only if the executor has given up already.
         let _ = started.send(Ok(address));
@@ -84,5 +84,5 @@ pub(crate) async fn serve(
         guard,
         notice: Box::new(notice),
     };
-    spawned(EventLoop::new(watchdog, listener, drivers, Limits::default()).run()).await
+    spawned(EventLoop::new(watchdog, listener, drivers, Limits::default()).run()).await.text
 }

@@ -172,7 +172,7 @@ impl Io for Nothing {
 
 impl Children for Nothing {
     fn spawn(&mut self, order: LaunchOrder, events: ChildEvents) {
-        events.exited(order.process, format!("this process cannot start others; {DEFECT}"));
+        events.exited(order.process, format!("this process cannot start others; {DEFECT}").into());
     }
 
     fn kill(&mut self, _: ProcessId) {}

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use gear_connectors::stand_ins::SimulatedClock;
 use gear_core::api::Files;
 use gear_core::api::files::NoFiles;
-use gear_core::control::{Address, LaunchOrder, ProcessId};
+use gear_core::control::{Address, LaunchOrder, ProcessId, Reason};
 use gear_core::effect::{Level, Notice};
 use gear_core::executor::Activity;
 use gear_core::flow::chain::push::Guard;
@@ -348,7 +348,7 @@ impl World<'_> {
                 ProcessEffect::Kill { process: child } => self.kill_child(process, child),
                 ProcessEffect::Notice(notice) => self.noticed(process, &notice),
                 ProcessEffect::Answer { id, answer } => self.answered(id, answer),
-                ProcessEffect::Exit { reason } => self.end(process, &reason),
+                ProcessEffect::Exit { reason } => self.end(process, reason),
             }
             self.count_effect(process);
         }
@@ -446,7 +446,7 @@ impl World<'_> {
     }
 
     /// A process is gone, and everybody hears of it who can.
-    pub(super) fn stop(&mut self, process: usize, reason: &str, silent: bool) {
+    pub(super) fn stop(&mut self, process: usize, reason: &Reason, silent: bool) {
         let hosted = &mut self.processes[process];
         hosted.backend.backlog.clear();
         let (machine, address) = (hosted.machine, hosted.backend.address.clone());
@@ -461,7 +461,7 @@ impl World<'_> {
         match self.processes[process].child.clone() {
             Some(child) => {
                 let process = child.order.process;
-                let input = ProcessInput::ChildExited { process, reason: reason.into() };
+                let input = ProcessInput::ChildExited { process, reason: reason.clone() };
                 let at = Time(self.now.0 + 1 + self.random.other.below(1_000_000));
                 self.push(at, Event::Hear { process: child.parent, input });
             }

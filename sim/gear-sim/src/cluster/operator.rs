@@ -409,7 +409,7 @@ impl World<'_> {
             Order::Readmit { machine } => (self.machines[*machine].node, Command::Readmit),
         };
         if let Order::Update { app, spec, .. } = &open.order
-            && spec.part().is_some()
+            && spec.part.is_some()
             && let Some(process) = self.app_master(self.home(*app))
         {
             // The number of no command, so that the answer is ignored.

@@ -148,7 +148,7 @@ impl Swarm {
             Replaces::Any if random.permille(IN_PART) => {
                 let others = self.built(0).job.graph.processors.into_iter().map(|it| it.uid);
                 let others = others.filter(|_| random.permille(REPLACED));
-                let before = of.part().unwrap_or_default().processors;
+                let before = of.part.clone().unwrap_or_default().processors;
                 Some(marks.chain(others).chain(before).collect())
             }
             _ => None,
@@ -158,7 +158,7 @@ impl Swarm {
     /// What a node knows when the running version `of` is to be replaced by `next`.
     fn facts(&self, of: &AppSpec, next: &AppSpec) -> UpdateFacts {
         let job = |spec: &AppSpec| change::DescribedJob {
-            arguments: spec.job_arguments().to_vec(),
+            arguments: spec.arguments.clone(),
             graph: self.built_for(0, spec).job.graph,
             streams: Some(StreamTypes::default()),
             ..change::DescribedJob::default()

@@ -100,7 +100,7 @@ impl Toy {
             DiskReply::Written => {
                 self.shown.borrow_mut().insert(self.node, token.0);
             }
-            DiskReply::Failed { reason } => out.push(ProcessEffect::Exit { reason }),
+            DiskReply::Failed { reason } => out.push(ProcessEffect::Exit { reason: reason.into() }),
         }
     }
 }

@@ -40,7 +40,7 @@ impl Version {
     /// The version that a spec names.
     pub(crate) fn of(spec: &AppSpec) -> Self {
         let number = |name| {
-            let mut found = spec.job_arguments().iter().filter_map(|it| it.strip_prefix(name));
+            let mut found = spec.arguments.iter().filter_map(|it| it.strip_prefix(name));
             found.next().and_then(|number| number.parse().ok()).unwrap_or(0)
         };
         Self { code: number(CODE), shape: number(SHAPE) }

@@ -4,7 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use gear_core::control::Address;
+use gear_core::control::{Address, Reason};
 use gear_core::effect::{IoRequest, StoreRequest};
 use gear_core::flow::state::lsm::is_sst_file;
 use gear_core::host::process::{ProcessEffect, ProcessInput};
@@ -177,7 +177,7 @@ impl<'a> Backend for Queue<'a> {
         world.push(at, Event::Due(due));
     }
 
-    fn stop(world: &mut World<'a>, process: usize, reason: &str, silent: bool) {
+    fn stop(world: &mut World<'a>, process: usize, reason: &Reason, silent: bool) {
         world.stop(process, reason, silent);
     }
 
@@ -288,7 +288,7 @@ impl World<'_> {
             }
             Event::Disk { process, token } => self.disk_answers(process, token),
             Event::Spawned { process } => self.spawned(process),
-            Event::Die { process, reason } => self.end(process, &reason),
+            Event::Die { process, reason } => self.end(process, reason),
             Event::Operate { number } => self.operate(number),
             Event::Expire { home, id, number } => self.expire(home, id, number),
             Event::BrokersBack => self.brokers_back(),

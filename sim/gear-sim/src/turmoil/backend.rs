@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use gear_core::control::Reason;
 use gear_core::time::{Duration, Time};
 use tokio::task::AbortHandle;
 
@@ -72,7 +73,7 @@ impl Backend for Hosts {
         simulation.backend.at(at, Action::Due(due));
     }
 
-    fn stop(simulation: &mut Simulation<Self>, process: usize, _: &str, _: bool) {
+    fn stop(simulation: &mut Simulation<Self>, process: usize, _: &Reason, _: bool) {
         if let Some(abort) = &simulation.processes[process].backend.abort {
             abort.abort();
         }

@@ -101,14 +101,14 @@ async fn launch(
     let listener = match transport.listen(&address).await {
         Ok(listener) => listener,
         Err(error) => {
-            events.exited(id, format!("it cannot listen: {error}"));
+            events.exited(id, format!("it cannot listen: {error}").into());
             return;
         }
     };
     serve(&shared, id.app, &order.spec);
     let made = shared.made(process, listener.address()).await;
     match made {
-        Err(reason) => events.exited(id, reason),
+        Err(reason) => events.exited(id, reason.into()),
         Ok(subject) => {
             let at = listener.address();
             let running = begin(&shared, process, subject, transport, listener);

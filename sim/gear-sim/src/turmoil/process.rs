@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use gear_core::control::Address;
+use gear_core::control::{Address, Reason};
 use gear_core::executor::Activity;
 use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::id::ConnectionId;
@@ -173,7 +173,7 @@ pub(crate) fn begin(
     subject: Box<dyn Subject>,
     transport: Chopped<Sockets>,
     listener: <Chopped<Sockets> as Transport>::Listener,
-) -> JoinHandle<String> {
+) -> JoinHandle<Reason> {
     let (machine, app, gate) = {
         let simulation = &mut *shared.simulation();
         simulation.begin(process, subject);
@@ -210,7 +210,7 @@ pub(crate) fn begin(
 }
 
 /// Waits for the end of a process. Returns the reason.
-pub(crate) async fn ended(shared: &Shared, process: usize, running: JoinHandle<String>) -> String {
+pub(crate) async fn ended(shared: &Shared, process: usize, running: JoinHandle<Reason>) -> Reason {
     let reason = match running.await {
         Ok(reason) => reason,
         Err(error) if error.is_panic() => {
@@ -219,6 +219,6 @@ pub(crate) async fn ended(shared: &Shared, process: usize, running: JoinHandle<S
         }
         Err(_) => "it was killed".into(),
     };
-    shared.simulation().end(process, &reason);
+    shared.simulation().end(process, reason.clone());
     reason
 }

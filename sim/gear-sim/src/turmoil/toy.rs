@@ -331,7 +331,7 @@ impl Process for Node {
             }
             ProcessInput::Disk { token, reply: DiskReply::Written } => self.written(token, out),
             ProcessInput::Disk { reply: DiskReply::Failed { reason }, .. } => {
-                out.push(ProcessEffect::Exit { reason });
+                out.push(ProcessEffect::Exit { reason: reason.into() });
             }
             ProcessInput::Accepted { connection } => {
                 assert!(connection.0 & ACCEPTED != 0);

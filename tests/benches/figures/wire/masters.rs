@@ -98,7 +98,7 @@ impl Led {
                             AppOutcome::Finished => "finished".into(),
                             other => format!("{other:?}"),
                         };
-                        out.push(ProcessEffect::Exit { reason });
+                        out.push(ProcessEffect::Exit { reason: reason.into() });
                     }
                     self.orders += 1;
                     let orders = ControlMessage::AppOrders(self.orders());

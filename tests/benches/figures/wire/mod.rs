@@ -289,7 +289,7 @@ async fn run<P: Process + 'static, T: Transport>(
     let drivers = drivers(transport, store);
     let running = EventLoop::new(process, listener, drivers, Limits::default());
     let reason = spawned(running.run()).await;
-    assert!(["finished", "the app has ended"].contains(&reason.as_str()), "{reason}");
+    assert!(["finished", "the app has ended"].contains(&reason.text.as_str()), "{reason}");
 }
 
 fn executor(name: &str, transport: &str, id: ExecutorId, store: &Path) {

@@ -578,13 +578,15 @@ fn compare(
                 return Err(format!(
                     "{operator}: state {name} was saved as {types}, and is now declared as \
                      {other}: {found}; declare it as it was, or call `removed` in its place, and \
-                     put new states behind the others; or start with --fresh"
+                     put new states behind the others; or give the operator another name, and add \
+                     the argument --drop-state"
                 ));
             }
             None => {
                 return Err(format!(
                     "{operator}: state {name} ({types}) was saved and is no longer declared; \
-                     declare it, or call `removed` in its place, or start with --fresh"
+                     declare it, or call `removed` in its place, or give the operator another \
+                     name, and add the argument --drop-state"
                 ));
             }
         }

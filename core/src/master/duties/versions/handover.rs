@@ -20,7 +20,8 @@ pub(super) fn takes_over(app: &App, before: &App) -> bool {
 /// the highest numbers start early. No version with the same token may have used these numbers,
 /// because workers know by the token and the number which executors continue.
 pub(in crate::master::duties) fn numbers(spec: &AppSpec, token: u64, state: &State) -> Vec<u64> {
-    let whole = spec.part().map_or(spec.executors, |part| part.executors.min(spec.executors));
+    let whole =
+        spec.part.as_ref().map_or(spec.executors, |part| part.executors.min(spec.executors));
     let (whole, all) = (u64::from(whole), u64::from(spec.executors));
     let versions = state.apps().filter(|(_, app)| app.submission().token == token);
     let unused = versions.map(|(_, app)| app.executors.next()).max().unwrap_or_default();

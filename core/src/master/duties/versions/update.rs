@@ -16,7 +16,7 @@ use crate::master::duties::autoscaling::granted;
 use crate::master::duties::placement::needs;
 use crate::master::duties::preemption::vacate_surplus;
 use crate::master::duties::requests::{
-    admit, answered, check, done, is_done, known, no_app, on_wish, set_drained,
+    admit, answered, check, done, is_done, known, no_app, on_wish, set_held,
 };
 use crate::master::duties::{LeaderView, StateChange};
 use crate::master::state::{App, State, Submission};
@@ -59,7 +59,7 @@ pub(in crate::master::duties) fn update<F: Faults>(
         let size = range.clamp(wanted.executors.min(fitting));
         spec = if size == spec.executors { spec } else { spec.resized(size, Some(range)) };
     }
-    let ends_hold = JobArguments::parse(spec.job_arguments()).range().is_none();
+    let ends_hold = JobArguments::parse(&spec.arguments).range().is_none();
     let hindrance = hindrance(old, app, view.state, change)
         .or_else(|| check(&spec, view.scheduler).err())
         .or_else(|| missing_room(view, old, &spec, change));
@@ -71,7 +71,7 @@ pub(in crate::master::duties) fn update<F: Faults>(
     }
     let reply = admit(view, request, spec, Some(old), change);
     if matches!(reply, Reply::Submitted { .. }) && ends_hold && view.state.is_held(app) {
-        set_drained(app.hold_key(), false, view.state, change);
+        set_held(app, false, view.state, change);
     }
     if matches!(reply, Reply::Submitted { .. }) && app.outcome.is_none() {
         // This marks the new app as one from which the masters may return.
@@ -220,7 +220,7 @@ pub(in crate::master::duties) fn return_from_failed<F: Faults>(
 pub(in crate::master::duties) fn is_new_version(app: &App, state: &State) -> bool {
     let Some(before) = app.submission().after.and_then(|it| state.app(it)) else { return false };
     let arguments =
-        |it: &App| JobArguments::parse(it.spec().job_arguments()).without_consents().without_size();
+        |it: &App| JobArguments::parse(&it.spec().arguments).without_consents().without_size();
     app.submission().request != return_request(before.submission().request)
         && (app.spec().binary != before.spec().binary || arguments(app) != arguments(before))
 }

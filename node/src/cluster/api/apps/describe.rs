@@ -147,7 +147,7 @@ impl Describer {
     pub(super) async fn input_files(&self, spec: &AppSpec) -> Vec<InputFile> {
         let Some(digest) = Digest::from_bytes(&spec.binary) else { return Vec::new() };
         let Ok((path, _turn)) = self.turn(digest).await else { return Vec::new() };
-        input_files(&path, spec.job_arguments()).await
+        input_files(&path, &spec.arguments).await
     }
 
     /// Why the job of a binary cannot read what another version has saved, by processor. The answer
@@ -183,7 +183,7 @@ impl Describer {
     pub(crate) async fn describe_app(&self, app: &AppStatus) -> Result<Arc<Description>, Problem> {
         let digest = Digest::from_bytes(&app.spec.binary)
             .ok_or_else(|| Problem::not_found(format!("{} has no binary", app.app)))?;
-        self.ask(digest, app.spec.job_arguments()).await
+        self.ask(digest, &app.spec.arguments).await
     }
 }
 

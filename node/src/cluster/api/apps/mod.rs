@@ -330,7 +330,7 @@ pub(super) async fn restart(
     let request = ClientRequest::Restart { app: app.app };
     match api.ask_once(id, request).await? {
         gear_core::control::Reply::Submitted { app: new } => {
-            let arguments = app.spec.job_arguments().to_vec();
+            let arguments = app.spec.arguments.clone();
             let (app, name) = (new.0, app.name);
             Ok(Json(Submitted { app, name, arguments, ..Submitted::default() }))
         }

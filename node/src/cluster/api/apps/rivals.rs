@@ -12,7 +12,7 @@ pub(crate) async fn rival(
     spec: &AppSpec,
     job: &Description,
 ) -> Result<Option<String>, Problem> {
-    if job.targets.is_empty() || JobArguments::parse(spec.job_arguments()).writes_again() {
+    if job.targets.is_empty() || JobArguments::parse(&spec.arguments).writes_again() {
         return Ok(None);
     }
     for other in api.apps().await?.0.iter().filter(|it| may_be_rival(spec, it)) {
@@ -44,5 +44,5 @@ fn may_be_rival(new: &AppSpec, other: &AppStatus) -> bool {
     other.outcome.is_none()
         && *state != new.state
         && (*binary == new.binary || has_same_origin)
-        && !JobArguments::parse(other.spec.job_arguments()).writes_again()
+        && !JobArguments::parse(&other.spec.arguments).writes_again()
 }

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use futures_util::stream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use gear_core::compat::ReasonKind;
+use gear_core::control::ReasonKind;
 use gear_core::control::{AppOutcome, AppStatus};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::Epoch;
@@ -203,8 +203,8 @@ async fn ended_meanwhile(
     app: &AppStatus,
     answer: &Answer,
 ) -> Result<Option<AppStatus>, Problem> {
-    let is_end = |reason: &str| ReasonKind::of(reason) == ReasonKind::AppEnded;
-    let has_ended = matches!(answer, Answer::Refused { reason } if is_end(reason));
+    let has_ended =
+        matches!(answer, Answer::Refused { reason } if reason.kind == ReasonKind::AppEnded);
     let began = Instant::now();
     loop {
         let app = api.app(&app.app.0.to_string()).await?;

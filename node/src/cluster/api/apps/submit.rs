@@ -324,6 +324,7 @@ fn spec(
         priority: request.priority,
         state: String::new(),
         from: request.from.clone(),
+        part: None,
     })
 }
 

@@ -7,7 +7,6 @@
 use axum::extract::State;
 use axum::{Extension, Json};
 use gear_core::change::{Declaration, DeclaredChange, Reconciliation, Versions};
-use gear_core::compat::ReasonKind;
 use gear_core::control::AppStatus;
 
 use super::preview::preview_of;
@@ -42,12 +41,13 @@ pub(crate) async fn apply(
         None => start(&api, &request, unchanged(ApplyAction::Submit)).await,
     };
     let applied = match applied {
+        Err(problem) if problem.code == Code::ScalingUnderWay => unchanged(ApplyAction::Wait),
         Err(problem) if problem.code == Code::Refused => {
             let (now, all) = find(&api, &spec.name).await?;
             let version = |app: Option<AppStatus>| app.map(|it| (it.app, it.spec));
-            let was_overtaken = ReasonKind::of(&problem.detail) == ReasonKind::ScalingUnderWay
-                || now.as_ref().is_some_and(|app| Versions::of(app, &all).is_changing())
-                || version(now) != version(present);
+            let was_overtaken =
+                now.as_ref().is_some_and(|app| Versions::of(app, &all).is_changing())
+                    || version(now) != version(present);
             if was_overtaken { unchanged(ApplyAction::Wait) } else { return Err(problem) }
         }
         applied => applied?,

@@ -89,7 +89,7 @@ mod tests {
         };
         // The app has one executor, and gets one more.
         let part = ReplacedPart { processors: ["alarm".to_owned()].into(), executors: 1 };
-        assert_eq!((spec.part(), spec.executors), (Some(part), 2));
-        assert_eq!(spec.job_arguments(), ["--alarm"]);
+        assert_eq!((spec.part.clone(), spec.executors), (Some(part), 2));
+        assert_eq!(spec.arguments, ["--alarm"]);
     }
 }

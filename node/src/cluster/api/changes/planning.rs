@@ -5,7 +5,6 @@ use std::sync::Arc;
 use gear_core::change::{
     self, ChangePlan, ChangeRefusal, ChangeRequest, DescribedJob, UpdateFacts, Versions,
 };
-use gear_core::compat::{Reason, Remedy};
 use gear_core::control::{AppSpec, AppStatus, DROP_STATE, JobArguments};
 use gear_core::dag::PartError;
 use gear_core::dag::scale::find;
@@ -22,6 +21,22 @@ pub(super) struct Planned {
     pub(super) digest: Digest,
     pub(super) old: Option<Arc<Description>>,
     pub(super) new: Arc<Description>,
+    pub(super) is_rollback: bool,
+}
+
+impl Planned {
+    /// Why the next version cannot continue from the saved state, with what the user can do.
+    pub(super) fn problems(&self, app: &AppStatus) -> Vec<String> {
+        let advised = |refusal| match refusal {
+            &ChangeRefusal::WouldLose(..) if self.is_rollback => format!(
+                "{refusal}. A rollback takes no arguments, so run `gear-node update {} BINARY -- \
+                 ARGS {DROP_STATE}` with the binary and the arguments of the earlier version",
+                app.app.0
+            ),
+            _ => refused(refusal).detail,
+        };
+        self.plan.refusals.iter().map(advised).collect()
+    }
 }
 
 /// The refusal with what the user can do about it.
@@ -55,10 +70,6 @@ pub(super) fn refused(refusal: &ChangeRefusal) -> Problem {
         ChangeRefusal::Finished(_) => ": `gear-node submit` runs the job from the beginning".into(),
         ChangeRefusal::WouldLose(..) => {
             format!(": keep its name, or add the argument {DROP_STATE} to discard what it holds")
-        }
-        // On a cluster, the user can drop the state of this operator alone.
-        ChangeRefusal::Misfit(_, Reason { remedy: Some(Remedy::StartOver), .. }) => {
-            format!("give the operator another name, and add the argument {DROP_STATE}")
         }
         ChangeRefusal::NotEarlier(_, app) => {
             format!(": `gear-node versions {}` lists the versions", app.0)
@@ -118,20 +129,23 @@ pub(super) async fn plan(
     if let (true, Some(old), Some(binary)) =
         (is_part, &mut facts.old, Digest::from_bytes(&app.spec.binary))
     {
-        old.streams = describer.streams(binary, app.spec.job_arguments()).await.as_deref().cloned();
+        old.streams = describer.streams(binary, &app.spec.arguments).await.as_deref().cloned();
         facts.new.streams = describer.streams(digest, &next.arguments).await.as_deref().cloned();
     }
     facts.log = api.commit_log(&app.spec.state).await?;
     if let Some(old) = &old {
         for (uid, why) in describer.misfits(digest, &new, old).await {
-            facts.misfits.insert(uid.clone(), Reason::of_operator(&uid, &why));
+            // The refusal names the operator itself.
+            let why = why.strip_prefix(&format!("{uid}: ")).unwrap_or(&why).to_owned();
+            facts.misfits.insert(uid, why);
         }
     }
     let plan = change::plan(request, &next, &facts).map_err(|it| refused(&it))?;
     if plan.lacks_epoch {
         check_state(api, app).await?;
     }
-    Ok(Planned { plan, digest, old, new })
+    let is_rollback = matches!(request, ChangeRequest::Rollback(_));
+    Ok(Planned { plan, digest, old, new, is_rollback })
 }
 
 /// Removes the numbers of tasks of operators that a version no longer has. `scale` has put them

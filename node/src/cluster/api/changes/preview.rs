@@ -8,7 +8,7 @@ use gear_core::dag::{Graph, Kind, diff};
 use gear_core::id::AppId;
 
 use super::pause::describe_pause;
-use super::planning::{Planned, plan, refused};
+use super::planning::{Planned, plan};
 use super::rollback::kept;
 use super::scaling::as_scaled;
 use super::versions::sameness;
@@ -114,7 +114,7 @@ impl ChangePreview {
         self.compare(old.as_ref().map(|it| &it.graph), &new.graph);
         self.dag = Some(dag_of(new));
         self.stays = matches!(plan.replaces, UpdateScope::Tasks(_));
-        self.problems = plan.refusals.iter().map(|it| refused(it).detail).collect();
+        self.problems = planned.problems(app);
         self.notes.extend(plan.is_same.then(|| sameness(app)));
         if plan.lacks_epoch {
             let what = "the app has not committed an epoch, so the new version begins where this \

@@ -3,14 +3,12 @@
 
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use gear_core::app::ONLY_BY_RESTART;
 use gear_core::change::{ChangeRequest, UpdateScope, Version, Versions};
-use gear_core::compat::ReasonKind;
-use gear_core::control::{AppSpec, AppStatus, ClientRequest, Reply};
+use gear_core::control::{AppSpec, AppStatus, ClientRequest, Reason, Reply};
 use gear_core::id::RequestId;
 
 use super::part::leave_executors;
-use super::planning::{Planned, plan, refused};
+use super::planning::{Planned, plan};
 use super::scaling::{as_scaled, ask_to_scale, shown_as_scaled};
 use crate::cluster::api::apps::TAG;
 use crate::cluster::api::apps::rivals::rival;
@@ -78,27 +76,27 @@ pub(super) async fn change(
     forwarded: Forwarded,
 ) -> Result<Json<Submitted>, Problem> {
     let app = &as_scaled(api, app).await?;
-    let Planned { plan, digest, old, new: description } = match plan(api, app, request).await {
-        Ok(planned) => planned,
-        Err(problem) => return repeated(api, id, app, problem).await,
-    };
+    let (problems, Planned { plan, digest, old, new: description, .. }) =
+        match plan(api, app, request).await {
+            Ok(planned) => (planned.problems(app), planned),
+            Err(problem) => return repeated(api, id, app, problem).await,
+        };
     if let ChangeRequest::Scale { tasks, executors } = request {
         if let UpdateScope::Tasks(all) = &plan.replaces {
             let asked = ScaleRequest { parallelism: tasks.clone(), executors: *executors };
             match ask_to_scale(api, app, &asked, all.clone(), &description, forwarded).await {
-                Err(it) if ReasonKind::of(&it.detail) == ReasonKind::NeedsRestart => {}
+                Err(it) if it.code == Code::NeedsRestart => {}
                 scaled => return scaled.map(Json),
             }
         }
         // The node that got the request from the user restarts the app.
         if forwarded.0 {
-            return Err(Problem::new(Code::Refused, ONLY_BY_RESTART));
+            return Err(Problem::of_reason(&Reason::needs_restart()));
         }
     }
     // A scale in place has returned by now: it starts no version that reads saved state.
-    if !plan.refusals.is_empty() {
-        let all: Vec<String> = plan.refusals.iter().map(|it| refused(it).detail).collect();
-        return repeated(api, id, app, Problem::new(Code::Refused, all.join("\n"))).await;
+    if !problems.is_empty() {
+        return repeated(api, id, app, Problem::new(Code::Refused, problems.join("\n"))).await;
     }
     let writes_already =
         app.outcome.is_none() && old.as_ref().is_some_and(|it| it.targets == description.targets);

@@ -11,8 +11,9 @@ use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use gear_core::compat::ReasonKind;
-use gear_core::control::{AppStatus, AutoscalingStatus, Grant, ProcessId, RemovalReason, Role};
+use gear_core::control::{
+    AppStatus, AutoscalingStatus, Grant, ProcessId, Reason, ReasonKind, RemovalReason, Role,
+};
 use gear_core::id::MasterTerm;
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -219,7 +220,7 @@ fn process_name(role: Role) -> String {
 
 /// Marks the ends of processes that were planned. `incidents` has the newest first. A process does
 /// not know this itself: its node also stops it if it hangs.
-fn mark_planned(incidents: &mut [Incident], apps: &[AppStatus], drained: &BTreeSet<String>) {
+fn mark_planned(incidents: &mut [Incident], apps: &[AppStatus]) {
     // The status of an app that has ended still names its last processes.
     let mut last = BTreeSet::new();
     for app in apps {
@@ -234,15 +235,24 @@ fn mark_planned(incidents: &mut [Incident], apps: &[AppStatus], drained: &BTreeS
         }
     }
     for exit in incidents.iter_mut().filter(|it| it.kind == IncidentKind::Exit) {
-        // All app masters have one name, and only the newest is the last. A new leader does not
-        // know which processes the one before it has moved away from a drained node.
-        exit.planned |= last.remove(&(exit.app, exit.process.clone(), exit.node.clone()))
-            || (drained.contains(&exit.node) && ReasonKind::of(&exit.text) == ReasonKind::Stopped);
+        // All app masters have one name, and only the newest is the last.
+        exit.planned |= last.remove(&(exit.app, exit.process.clone(), exit.node.clone()));
     }
 }
 
+/// True if a process has ended because its work has moved. A new leader does not know which
+/// processes the one before it has moved away from a drained node.
+fn is_planned(removal: Option<&RemovalReason>, reason: &Reason, is_drained: bool) -> bool {
+    matches!(removal, Some(RemovalReason::Moved(_) | RemovalReason::Released))
+        || is_drained && reason.kind == ReasonKind::Stopped
+}
+
 /// What has happened on this node. `removed` says why the leader has ordered processes to end.
-fn incidents_here(api: &Api, removed: &BTreeMap<ProcessId, RemovalReason>) -> Vec<Incident> {
+fn incidents_here(
+    api: &Api,
+    removed: &BTreeMap<ProcessId, RemovalReason>,
+    is_drained: bool,
+) -> Vec<Incident> {
     let backend = api.backend();
     let node = node_text(backend.here().node);
     let exit = |ProcessExit { process, at, reason }| Incident {
@@ -251,19 +261,16 @@ fn incidents_here(api: &Api, removed: &BTreeMap<ProcessId, RemovalReason>) -> Ve
         node: node.clone(),
         app: Some(process.app.0),
         process: Some(process_name(process.role)),
-        text: match (removed.get(&process), ReasonKind::of(&reason)) {
+        planned: is_planned(removed.get(&process), &reason, is_drained),
+        text: match (removed.get(&process), reason.kind) {
             (Some(RemovalReason::Moved(to)), kind) => {
                 let moved = format!("its work has moved to {}", api.others().name(*to));
                 if kind == ReasonKind::Stopped { moved } else { format!("{moved}; {reason}") }
             }
             (Some(RemovalReason::Released), _) => "its app has scaled down".into(),
             (Some(RemovalReason::Lost(why)), ReasonKind::Stopped) => format!("{reason}: {why}"),
-            _ => reason,
+            _ => reason.text,
         },
-        planned: matches!(
-            removed.get(&process),
-            Some(RemovalReason::Moved(_) | RemovalReason::Released)
-        ),
         ..Incident::default()
     };
     let roll_back = |it: RollBack| Incident {
@@ -331,17 +338,19 @@ pub(crate) async fn list(
             with_parameter("/api/v1/incidents", "app", app.map(|it| it.to_string()).as_deref());
         if forwarded { Vec::new() } else { api.ask_others::<Incidents>(&path, NODE_TIME_MAX).await }
     };
-    let masters =
-        async { if forwarded { None } else { tokio::try_join!(api.apps(), api.cluster()).ok() } };
+    let apps = async { if forwarded { None } else { api.apps().await.ok() } };
     let scaled = async { if forwarded { None } else { api.autoscaling().await.ok() } };
-    let (scaled, health, masters, others) = tokio::join!(
+    let (scaled, health, apps, cluster, others) = tokio::join!(
         timeout(MASTERS_TIME_MAX, scaled),
         timeout(MASTERS_TIME_MAX, api.health()),
-        timeout(MASTERS_TIME_MAX, masters),
+        timeout(MASTERS_TIME_MAX, apps),
+        timeout(MASTERS_TIME_MAX, api.cluster()),
         others
     );
     let removed = health.ok().and_then(Result::ok).unwrap_or_default().removed;
-    let incidents = incidents_here(&api, &removed.into_iter().collect());
+    let workers = cluster.ok().and_then(Result::ok).map(|it| it.workers).unwrap_or_default();
+    let is_drained = workers.get(&api.backend().here().node).is_some_and(|it| it.drains);
+    let incidents = incidents_here(&api, &removed.into_iter().collect(), is_drained);
     let mut all = Incidents { incidents, missing: Vec::new() };
     for (node, answer) in others {
         match answer {
@@ -351,16 +360,14 @@ pub(crate) async fn list(
             }
         }
     }
-    if let (Ok(Some(scaled)), Ok(Some(((apps, _), _)))) = (scaled, &masters) {
+    if let (Ok(Some(scaled)), Ok(Some((apps, _)))) = (scaled, &apps) {
         all.incidents.extend(decisions(scaled, apps));
     }
     all.incidents.retain(|it| app.is_none() || it.app == app);
     all.incidents.sort_by(|a, b| b.at.total_cmp(&a.at));
     all.incidents.truncate(INCIDENTS_MAX);
-    if let Ok(Some(((apps, _), cluster))) = masters {
-        let drained = cluster.workers.iter().filter(|(_, worker)| worker.drains);
-        let drained = drained.map(|(node, _)| node_text(*node)).collect();
-        mark_planned(&mut all.incidents, &apps, &drained);
+    if let Ok(Some((apps, _))) = apps {
+        mark_planned(&mut all.incidents, &apps);
     }
     let can_quote =
         |it: &&mut Incident| matches!(it.kind, IncidentKind::Exit | IncidentKind::RollBack);
@@ -377,7 +384,6 @@ pub(crate) async fn list(
 
 #[cfg(test)]
 mod tests {
-    use gear_core::compat::Reason;
     use gear_core::control::AppOutcome;
     use gear_core::id::NodeId;
 
@@ -385,32 +391,28 @@ mod tests {
     use crate::cluster::api::tests::double::running;
 
     #[test]
-    fn only_the_last_processes_of_a_stopped_app_and_those_of_a_drained_node_end_as_planned() {
-        let exit = |process: &str, node: &str, text: &str| Incident {
+    fn only_the_last_processes_of_a_stopped_app_end_as_planned() {
+        let exit = |process: &str| Incident {
             kind: IncidentKind::Exit,
             app: Some(1),
             process: Some(process.into()),
-            node: node.into(),
-            text: text.into(),
+            node: "1".into(),
             ..Incident::default()
         };
-        let stopped = Reason::new(ReasonKind::Stopped, "").to_string();
         let planned = |outcome| {
-            let mut all = [
-                exit("app master", "1", &stopped),
-                exit("executor 1", "1", "the app has ended"),
-                exit("app master", "1", "it was killed"),
-                exit("executor 2", "1", &stopped),
-                exit("executor 3", "2", &stopped),
-                exit("executor 4", "2", "it was killed"),
-            ];
-            let app = AppStatus { outcome, ..running(NodeId(1)) };
-            mark_planned(&mut all, &[app], &["2".into()].into());
+            let mut all = ["app master", "executor 1", "app master", "executor 2"].map(exit);
+            mark_planned(&mut all, &[AppStatus { outcome, ..running(NodeId(1)) }]);
             all.map(|it| it.planned)
         };
-        assert_eq!(planned(Some(AppOutcome::Stopped)), [true, true, false, false, true, false]);
-        let failed = Some(AppOutcome::Failed { reason: "a panic".into() });
-        assert_eq!(planned(failed), [false, false, false, false, true, false]);
+        assert_eq!(planned(Some(AppOutcome::Stopped)), [true, true, false, false]);
+        assert_eq!(planned(Some(AppOutcome::Failed { reason: "a panic".into() })), [false; 4]);
+    }
+
+    #[test]
+    fn on_a_drained_node_only_a_process_that_was_stopped_ends_as_planned() {
+        let stopped = Reason::new(ReasonKind::Stopped, "why");
+        assert!(is_planned(None, &stopped, true) && !is_planned(None, &stopped, false));
+        assert!(!is_planned(None, &"it was killed".into(), true));
     }
 
     #[test]

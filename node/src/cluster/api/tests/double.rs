@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use async_trait::async_trait;
-use gear_core::app::{ENDED_MEANWHILE, QuarantineResult};
+use gear_core::app::QuarantineResult;
 use gear_core::checkpoint::{EpochRecord, Record};
 use gear_core::control::{
     Address, AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, DesiredState, Grant,
-    ProcessId, ProcessState, Reply, Resources, Role, WorkerStatus,
+    ProcessId, ProcessState, Reason, Reply, Resources, Role, WorkerStatus,
 };
 use gear_core::dag::{Graph, Kind, Processor};
 use gear_core::host::process::{Answer, Command};
@@ -241,7 +241,7 @@ impl Backend for Double {
         }
         let reason = self.waits.lock().expect("not poisoned").clone();
         if !reason.is_empty() {
-            return Answer::Refused { reason };
+            return Answer::Refused { reason: reason.into() };
         }
         let read = matches!(
             request,
@@ -357,7 +357,7 @@ impl Backend for Double {
         match command {
             Command::Savepoint { name } if process == master() && name == TOO_LATE => {
                 self.apps.lock().expect("not poisoned")[0].outcome = Some(AppOutcome::Finished);
-                Answer::Refused { reason: ENDED_MEANWHILE.into() }
+                Answer::Refused { reason: Reason::app_ended() }
             }
             Command::Savepoint { .. } if process == master() => {
                 Answer::Savepoint { epoch: Epoch(10) }

@@ -178,7 +178,8 @@ async fn a_master_whose_folder_is_lost_begins_another_wherever_it_is_asked_for()
     let times = || pair.doubles.each_ref().map(|it| *it.readmitted.lock().expect("not poisoned"));
     assert_eq!(times(), [1, 0]);
     let reason = "the data folder is not one that is lost".to_owned();
-    *pair.doubles[0].refuses.lock().expect("not poisoned") = Some(Answer::Refused { reason });
+    *pair.doubles[0].refuses.lock().expect("not poisoned") =
+        Some(Answer::Refused { reason: reason.into() });
     let error = client.post::<Done>(path, &json!({})).await.expect_err("its folder is sound");
     assert_eq!(code(&error), Some(Code::Refused), "{error}");
     assert!(error.to_string().contains("not one that is lost"), "{error}");

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
 use gear_core::capture::Capture;
-use gear_core::control::AppOutcome;
+use gear_core::control::{AppOutcome, Reason};
 use gear_core::id::AppId;
 use gear_core::time::Time;
 
@@ -61,7 +61,7 @@ pub(crate) trait Backend: Sized {
     fn schedule(simulation: &mut Simulation<Self>, at: Time, due: Due);
 
     /// Stops a process that has died. `silent` means that its machine has lost power.
-    fn stop(simulation: &mut Simulation<Self>, process: usize, reason: &str, silent: bool);
+    fn stop(simulation: &mut Simulation<Self>, process: usize, reason: &Reason, silent: bool);
 
     /// Calls [`Simulation::lose_power`] as soon as that is possible, and stops the machine.
     fn power_off(simulation: &mut Simulation<Self>, machine: usize, nanos: Option<u64>);

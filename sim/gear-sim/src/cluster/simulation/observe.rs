@@ -1,6 +1,6 @@
 //! What the oracles see of a running cluster, and which rare states the cluster reaches.
 
-use gear_core::control::{AppSpec, DesiredState};
+use gear_core::control::DesiredState;
 use gear_core::id::{AppId, AppTerm, MasterTerm};
 use gear_core::time::Time;
 
@@ -25,7 +25,7 @@ impl<B: Backend> Simulation<B> {
             && before.app != now.app
         {
             self.seen(TAKEN_OVER);
-            let part = self.watch.updates.spec(now.app).and_then(AppSpec::part);
+            let part = self.watch.updates.spec(now.app).and_then(|it| it.part.as_ref());
             if part.is_some_and(|part| part.processors.iter().any(|it| it.starts_with("source-"))) {
                 self.seen(SOURCE_REPLACED);
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::control::{Address, LaunchOrder, Role};
+use gear_core::control::{Address, LaunchOrder, Reason, Role};
 use gear_core::id::{AppId, Incarnation, TaskId};
 use gear_core::time::Time;
 
@@ -241,8 +241,8 @@ impl<B: Backend> Simulation<B> {
     }
 
     /// A process ends while its machine runs on. Does nothing if it is gone already.
-    pub(crate) fn end(&mut self, process: usize, reason: &str) {
-        self.die(process, reason, false);
+    pub(crate) fn end(&mut self, process: usize, reason: impl Into<Reason>) {
+        self.die(process, &reason.into(), false);
     }
 
     /// The operator ends a node whose disk has failed, so that it starts again.
@@ -253,11 +253,11 @@ impl<B: Backend> Simulation<B> {
     /// All processes of a machine end with its power.
     pub(crate) fn end_all(&mut self, machine: usize) {
         for process in self.running(|hosted| hosted.machine == machine) {
-            self.die(process, "its machine lost its power", true);
+            self.die(process, &"its machine lost its power".into(), true);
         }
     }
 
-    pub(crate) fn die(&mut self, process: usize, reason: &str, silent: bool) {
+    pub(crate) fn die(&mut self, process: usize, reason: &Reason, silent: bool) {
         let hosted = &mut self.processes[process];
         if !hosted.alive {
             return;

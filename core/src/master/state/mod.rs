@@ -3,6 +3,8 @@
 //! Everything is a lattice, and a change is a value of the same types that contains only what is
 //! new. What only the leader needs, and can learn again within the grace time, is not part of it.
 
+mod migrate;
+
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
 use alloc::collections::BTreeSet;
@@ -11,21 +13,20 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::quorum::Replicated;
-use crate::control::{Address, AppOutcome, AppSpec, DesiredState, ProcessId, Resources, Role};
+use crate::control::{
+    Address, AppOutcome, AppSpec, DesiredState, ProcessId, Reason, Resources, Role,
+};
 use crate::crdt::{Lattice, Map, Max, Numbered, Register, Removable};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, Incarnation, NodeId, RequestId};
 
 /// Number of parts into which the apps are divided on disk. Even with the most apps allowed, each
 /// part contains few of them, so an update of one app writes little.
 const PARTS: u64 = 256;
-/// Each gap in the numbers of executors takes a few bytes of every update of its app.
-const GAPS_MAX: usize = 1_000;
 /// The name of the part with the requests that were carried out.
 const REQUESTS: &str = "requests";
-/// The name of the part with everything else: workers, drains, and which apps were removed.
+/// The name of the part with everything else: workers, drains, holds, and which apps were removed.
 const CLUSTER: &str = "cluster";
 
 /// The state that the masters replicate.
@@ -35,9 +36,10 @@ pub struct State {
     pub apps: Numbered<App>,
     /// The workers that have reported. Those that are silent for long and have no work are removed.
     pub workers: Removable<NodeId, Register<WorkerRecord>>,
-    /// Workers that are drained: they get no work, also after a restart. It also has the
-    /// `hold_key` of each app that is held at its size.
+    /// Workers that are drained: they get no work, also after a restart.
     pub drains: Removable<NodeId, ()>,
+    /// The state folders of the apps that are held at their size. All versions of an app have one.
+    pub holds: Removable<String, ()>,
     /// Requests that were carried out and that a later request can undo, in their order. If such a
     /// request is repeated, or a copy of it arrives late, it changes nothing. Updates of apps that
     /// ran are here too, at least until the new version has ended: this marks the versions from
@@ -70,6 +72,8 @@ pub struct App {
     pub master: Option<Register<AppMasterRecord>>,
     /// Its executors, by [`ExecutorId`]. Executors that were given up are removed.
     pub executors: Numbered<Register<Assignment>>,
+    /// How many executors have replaced others.
+    pub replaced_executors: Max<u64>,
     /// The first nodes that have got its binary.
     pub fetched: Map<NodeId, ()>,
     /// How it has ended; none before that.
@@ -111,7 +115,7 @@ pub struct Assignment {
     /// How many of its predecessors in a row failed while the app made no progress.
     pub failures: u32,
     /// The reason of the last failure, also after later progress; empty if there was none.
-    pub reason: String,
+    pub reason: Reason,
     /// The node of the last failure. The replacement avoids it if possible.
     pub avoid: Option<NodeId>,
     /// The executor that this one replaces. It is on a worker that is being drained, and is removed
@@ -159,7 +163,7 @@ impl State {
 
     /// True if an operator holds an app at its size.
     pub(crate) fn is_held(&self, app: &App) -> bool {
-        self.drains.contains(&app.hold_key())
+        self.holds.contains(&app.spec().state)
     }
 
     /// The binaries of all apps, each with the first nodes that have got it.
@@ -206,30 +210,7 @@ impl App {
             let AppMasterRecord { term, first, .. } = master.get();
             term.0.saturating_sub(first.0)
         });
-        // A version that replaces a part of an app skips the numbers that others have used.
-        let gone: u64 = self.executors.gone().map(|(first, last)| last - first + 1).sum();
-        let executors = self.executors.len() as u64 + gone;
-        masters
-            + match self.spec().range() {
-                Some(_) => (self.executors.next() - 1).saturating_sub(executors),
-                None => executors.saturating_sub(u64::from(self.spec().executors)),
-            }
-    }
-
-    /// The number of an executor that replaces another one, if `next` is the first unused one.
-    ///
-    /// The steps of an app with a range take numbers too, and the stored format has no counter. So
-    /// there each replacement skips a number, and the gaps count the restarts.
-    pub(crate) fn replacement_number(&self, next: u64) -> u64 {
-        next + u64::from(self.spec().range().is_some() && self.executors.gone().count() < GAPS_MAX)
-    }
-
-    /// What stands for the app and all of its versions in [`State::drains`] while they are held.
-    ///
-    /// The stored format has no field for that, and masters of earlier versions have to keep it
-    /// during an upgrade. They take it for a node that they do not know.
-    pub(crate) fn hold_key(&self) -> NodeId {
-        NodeId(xxh3_64(self.spec().state.as_bytes()))
+        masters + self.replaced_executors.0
     }
 
     /// How it has ended; none before that.
@@ -273,6 +254,7 @@ impl Lattice for App {
             | self.wish.join(&other.wish)
             | self.master.join(&other.master)
             | self.executors.join(&other.executors)
+            | self.replaced_executors.join(&other.replaced_executors)
             | self.fetched.join(&other.fetched)
             | self.outcome.join(&other.outcome)
             | self.committed.join(&other.committed)
@@ -285,6 +267,7 @@ impl Lattice for State {
         self.apps.join(&other.apps)
             | self.workers.join(&other.workers)
             | self.drains.join(&other.drains)
+            | self.holds.join(&other.holds)
             | self.done.join(&other.done)
     }
 }
@@ -295,6 +278,11 @@ fn part_of(app: u64) -> u64 {
 }
 
 impl Replicated for State {
+    #[inline]
+    fn from_version_1(parts: &[&[u8]]) -> Option<Self> {
+        migrate::from_version_1(parts)
+    }
+
     fn parts(&self) -> Vec<String> {
         let mut numbers: BTreeSet<_> = self.apps.iter().map(|(app, _)| part_of(app)).collect();
         // The parts of removed apps are written too, so that these apps leave the disk.
@@ -318,6 +306,7 @@ impl Replicated for State {
                 apps: self.apps.removals(),
                 workers: self.workers.clone(),
                 drains: self.drains.clone(),
+                holds: self.holds.clone(),
                 ..Self::default()
             },
         }
