@@ -21,8 +21,6 @@ use crate::message::TaskSnapshot;
 const MAGIC: [u8; 6] = *b"GEARCL";
 /// The version of the format that is written.
 pub const VERSION: u16 = 4;
-/// The version before, which is read too: it has no attempts.
-const BEFORE: u16 = 3;
 /// Magic, version and checksum.
 const HEADER_BYTES: usize = MAGIC.len() + 2 + 4;
 /// The folder of the log in the store.
@@ -175,7 +173,7 @@ pub enum RecordError {
     Foreign,
     /// A version has written it that this one cannot read.
     #[error(
-        "it has format version {found}, and this program reads versions {BEFORE} and {VERSION}: \
+        "it has format version {found}, and this program reads version {VERSION}: \
          start the version of the job that wrote it"
     )]
     Version {
@@ -309,7 +307,7 @@ impl Record {
         let rest = bytes.strip_prefix(&MAGIC).ok_or(RecordError::Foreign)?;
         let (version, rest) = rest.split_first_chunk::<2>().ok_or(RecordError::Foreign)?;
         let version = u16::from_le_bytes(*version);
-        if version != VERSION && version != BEFORE {
+        if version != VERSION {
             return Err(RecordError::Version { found: version });
         }
         let (crc, body) = rest.split_first_chunk::<4>().ok_or(RecordError::Foreign)?;
@@ -396,13 +394,6 @@ mod tests {
     #[test]
     fn a_record_comes_back() {
         assert_eq!(Record::decode(&sample().encode()), Ok(sample()));
-    }
-
-    #[test]
-    fn a_record_of_the_version_before_is_read() {
-        let mut bytes = sample().encode();
-        bytes[MAGIC.len()..][..2].copy_from_slice(&BEFORE.to_le_bytes());
-        assert_eq!(Record::decode(&bytes), Ok(sample()));
     }
 
     #[test]

@@ -136,12 +136,7 @@ pub(super) struct Fingerprint {
 impl Saved {
     /// Encodes the position for an epoch's record.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let encoded = match &self.topic_id {
-            // Earlier builds read this, too.
-            None => versioned::encode(TAG, WITHOUT_TOPIC, &(&self.position, &self.cluster)),
-            Some(_) => versioned::encode(TAG, VERSION, self),
-        };
-        encoded.expect("numbers are encoded into memory")
+        versioned::encode(TAG, VERSION, self).expect("numbers are encoded into memory")
     }
 
     /// Reads what [`Self::encode`] wrote.
@@ -225,7 +220,7 @@ mod tests {
         let bytes = [TAG, 2, 0, 1, 1, b'c'];
         let (position, cluster) = (Position::Earliest, Some("c".to_owned()));
         let saved = Saved { position, cluster, topic_id: None };
-        assert_eq!(saved.encode(), bytes);
+        assert_eq!(saved.encode(), [TAG, VERSION, 0, 1, 1, b'c', 0]);
         assert_eq!(Saved::decode("t#0", &bytes), Ok(saved));
     }
 
