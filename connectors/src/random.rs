@@ -1,5 +1,8 @@
 //! Pseudorandom numbers.
 
+pub(crate) use gear_core::random::GOLDEN;
+pub use gear_core::random::mix;
+
 /// The splitmix64 generator (Steele, Lea, Flood, 2014).
 #[derive(Clone, Debug)]
 pub struct SplitMix(pub u64);
@@ -17,17 +20,6 @@ impl SplitMix {
     pub fn below(&mut self, bound: u64) -> u64 {
         below(self.next(), bound)
     }
-}
-
-/// 2^64 divided by the golden ratio: its multiples are spread over the whole range.
-pub(crate) const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
-
-/// The finaliser of splitmix64: each input bit changes half of the output bits.
-#[inline]
-pub const fn mix(mut z: u64) -> u64 {
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 /// Maps a random number to one below `bound` without a division.

@@ -15,15 +15,7 @@ pub(crate) fn folders(path: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 fn unescaped(escaped: &str) -> String {
-    let mut parts = escaped.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        match part.split_at_checked(2).map(|(hex, rest)| (u8::from_str_radix(hex, 16), rest)) {
-            Some((Ok(byte), rest)) => bytes.extend([byte].iter().chain(rest.as_bytes())),
-            _ => bytes.extend(b"%".iter().chain(part.as_bytes())),
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    percent_encoding::percent_decode_str(escaped).decode_utf8_lossy().into_owned()
 }
 
 /// The fields whose value in all rows is the one that the path has. A file leaves them out, as in

@@ -9,6 +9,7 @@ use gear_connectors::internal::durable::ExportFile;
 use gear_core::control::JobArguments;
 use gear_core::metrics::SERVICE_SILENCE;
 use gear_core::time::EventTime;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -126,15 +127,9 @@ pub(super) fn path(app: &str) -> String {
 
 /// A name as a part of a path.
 pub(super) fn escaped(name: &str) -> String {
-    let mut path = String::new();
-    for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            path.push(char::from(byte));
-        } else {
-            path.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    path
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    utf8_percent_encode(name, RESERVED).to_string()
 }
 
 pub(super) async fn list(client: &Client, what: &Apps, mut out: Output<'_>) -> CliResult {

@@ -287,9 +287,7 @@ async fn send_lines<W: AsyncWrite + Unpin>(
 
 /// The name that a part of a path stands for.
 fn unescaped(part: &str) -> String {
-    // In a query, these three have a meaning.
-    let query = part.replace('+', "%2B").replace('&', "%26").replace('=', "%3D");
-    url::form_urlencoded::parse(query.as_bytes()).map(|(name, _)| name).collect()
+    percent_encoding::percent_decode_str(part).decode_utf8_lossy().into_owned()
 }
 
 fn worded(why: Unanswered) -> Response {
