@@ -14,6 +14,7 @@ use gear_core::api::{Owned, Record};
 use gear_core::clock::Watermarks;
 use gear_core::dag::Kind;
 use gear_core::dsl::{App, Job, Settings, Stream};
+use gear_core::effect::StoreRequest::{Get, ReadRanges};
 use gear_core::effect::{Effect, IoError, IoRequest, StoreReply, StoreRequest};
 use gear_core::flow::batch::Batch;
 use gear_core::flow::chain::push::{Guard, Meta, Quarantined};
@@ -416,19 +417,15 @@ impl Rig {
         }
         let records = std::mem::take(&mut self.sent[channel as usize]);
         let start = EpochStart { epoch: Epoch(epoch), base: base.map(Epoch), stop: false };
-        self.item(
-            channel,
-            Item::Barrier(Barrier { start, records, born: WallTime(0), is_backlog: false }),
-        );
+        let barrier = Barrier { start, records, born: WallTime(0), is_backlog: false };
+        self.item(channel, Item::Barrier(barrier));
     }
 
     pub(crate) fn stop(&mut self, channel: u32, epoch: u64) {
         let start = EpochStart { epoch: Epoch(epoch), base: None, stop: true };
         let records = self.sent[channel as usize];
-        self.item(
-            channel,
-            Item::Barrier(Barrier { start, records, born: WallTime(0), is_backlog: false }),
-        );
+        let barrier = Barrier { start, records, born: WallTime(0), is_backlog: false };
+        self.item(channel, Item::Barrier(barrier));
     }
 
     pub(crate) fn item(&mut self, channel: u32, item: Item) {
@@ -602,7 +599,7 @@ impl Rig {
                 assert_eq!(before, None, "{name} is written once");
                 StoreReply::Done
             }
-            StoreRequest::Get { .. } | StoreRequest::ReadRanges(_) if self.unread > 0 => {
+            Get { .. } | ReadRanges(_) if self.unread > 0 => {
                 self.unread -= 1;
                 StoreReply::Failed { reason: "it is busy".to_owned(), retriable: true }
             }
@@ -612,9 +609,7 @@ impl Rig {
                 self.deleted.extend([self.store.remove_entry(&name).expect("it is stored")]);
                 StoreReply::Done
             }
-            get @ (StoreRequest::Get { .. } | StoreRequest::ReadRanges(_)) => {
-                get.perform(&mut self.store)
-            }
+            Get { .. } | ReadRanges(_) => request.perform(&mut self.store),
             other => panic!("{other:?}"),
         };
         let mut effects = Vec::new();

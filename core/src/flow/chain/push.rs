@@ -132,7 +132,7 @@ pub trait Guard {
         false
     }
 
-    /// How it reads ranges of objects while the task waits. Without that, large keys are loaded as a whole.
+    /// How it reads ranges while the task waits. Without that, large keys are loaded as a whole.
     fn blocking_ranges(&self) -> Option<Arc<dyn BlockingRanges>> {
         None
     }

@@ -21,7 +21,7 @@ pub(super) const KIND_DELTA: u16 = 0x5102;
 pub trait Replicated:
     Lattice + Clone + Debug + Default + PartialEq + Serialize + DeserializeOwned
 {
-    /// The state whose parts were stored in version 1; none if these are no such parts.
+    /// The state whose parts were stored in version 1; none if they cannot be decoded.
     fn from_version_1(_parts: &[&[u8]]) -> Option<Self> {
         None
     }

@@ -228,7 +228,8 @@ impl ChildProcess {
                 biased;
                 status = started.child.wait() => break status,
                 () = end.notified() => {
-                    channel.reason = Some(Reason::new(ReasonKind::Stopped, "it was stopped by its node"));
+                    let text = "it was stopped by its node";
+                    channel.reason = Some(Reason::new(ReasonKind::Stopped, text));
                     kill(&started.child);
                 }
                 Some(message) = started.messages.recv() => self.on_message(message, &mut channel),

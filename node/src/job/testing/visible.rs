@@ -86,8 +86,8 @@ impl Harness {
         if let Some(sink) = self.seen_too_early.borrow().first() {
             panic!(
                 "the test has found no output of `{sink}` only because it has looked too early\n  \
-                 call `epoch()` before. A sink of files also waits for the end of its input, or for \
-                 `advance` to pass its `.roll_after(..)`"
+                 call `epoch()` before. A sink of files also waits for the end of its input, or \
+                 for `advance` to pass its `.roll_after(..)`"
             );
         }
     }
