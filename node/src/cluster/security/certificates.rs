@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use gear_connectors::internal::durable::{self, SHARED_FILE};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, SerialNumber,
+    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SerialNumber,
 };
 
 use super::random;
@@ -123,7 +123,7 @@ pub(crate) fn init_authority(
     let mut params = parameters("Gear cluster authority", &[], days)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let certificate = params.self_signed(&key)?;
     write(made, &certificate.pem(), &key)
 }
@@ -164,7 +164,7 @@ pub(crate) fn replace_node(
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let certificate = params.signed_by(&key, &issuer)?;
     write(made, &certificate.pem(), &key)
 }
@@ -226,6 +226,12 @@ fn write(
     let error = |error| TokenError::Unusable { path: made.certificate.clone(), error };
     durable::write(&made.certificate, certificate.as_bytes(), SHARED_FILE).map_err(error)?;
     Ok(made)
+}
+
+/// A key on the curve P-256. With `rcgen`'s default of P-384, a handshake of an unoptimized job is
+/// so slow that the executors of a new app on a busy machine lose each other.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 #[cfg(test)]

@@ -30,8 +30,12 @@ pub(crate) fn make(store: &Path) {
     let mut authority = CertificateParams::new(Vec::new()).unwrap();
     authority.distinguished_name.push(DnType::CommonName, "the pair's authority");
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
-    let key = KeyPair::generate().unwrap();
+    let authority = CertifiedIssuer::self_signed(
+        authority,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    )
+    .unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut node = CertificateParams::new(vec![NODE_NAME.into()]).unwrap();
     node.distinguished_name.push(DnType::CommonName, "a process of the pair");
     let node = node.signed_by(&key, &authority).unwrap();
