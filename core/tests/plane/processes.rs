@@ -292,7 +292,7 @@ fn changed_declarations_are_refused_by_name() {
 
     let renamed = plane(Obeys { renamed: true, ..Obeys::default() });
     let refused = renamed.start("p", 1, restore(1, &[&rig])).failed.expect("refused");
-    for word in ["p: state value", "value u16", "worth", "--fresh"] {
+    for word in ["p: state value", "value u16", "worth", "--drop-state"] {
         assert!(refused.contains(word), "{word} is missing in: {refused}");
     }
     let refused = before.start("p", 1, restore(2, &[&grown])).failed.expect("refused");

@@ -14,8 +14,8 @@ use gear_core::api::{Owned, Record};
 use gear_core::clock::Watermarks;
 use gear_core::dag::Kind;
 use gear_core::dsl::{App, Job, Settings, Stream};
-use gear_core::effect::StoreRequest::{Get, ReadRanges};
-use gear_core::effect::{Effect, IoError, IoRequest, StoreReply, StoreRequest};
+use gear_core::effect::StoreRequest::{self, Get, ReadRanges};
+use gear_core::effect::{Effect, IoError, IoRequest, StoreReply};
 use gear_core::flow::batch::Batch;
 use gear_core::flow::chain::push::{Guard, Meta, Quarantined};
 use gear_core::flow::logic::TaskInfo;
@@ -415,17 +415,17 @@ impl Rig {
         if base.is_none() {
             self.task.forget_snapshots();
         }
-        let records = std::mem::take(&mut self.sent[channel as usize]);
-        let start = EpochStart { epoch: Epoch(epoch), base: base.map(Epoch), stop: false };
-        let barrier = Barrier { start, records, born: WallTime(0), is_backlog: false };
-        self.item(channel, Item::Barrier(barrier));
+        self.mark(channel, EpochStart { epoch: Epoch(epoch), base: base.map(Epoch), stop: false });
+        self.sent[channel as usize] = 0;
     }
 
     pub(crate) fn stop(&mut self, channel: u32, epoch: u64) {
-        let start = EpochStart { epoch: Epoch(epoch), base: None, stop: true };
-        let records = self.sent[channel as usize];
-        let barrier = Barrier { start, records, born: WallTime(0), is_backlog: false };
-        self.item(channel, Item::Barrier(barrier));
+        self.mark(channel, EpochStart { epoch: Epoch(epoch), base: None, stop: true });
+    }
+
+    fn mark(&mut self, channel: u32, start: EpochStart) {
+        let (records, born) = (self.sent[channel as usize], WallTime(0));
+        self.item(channel, Item::Barrier(Barrier { start, records, born, is_backlog: false }));
     }
 
     pub(crate) fn item(&mut self, channel: u32, item: Item) {
@@ -612,10 +612,8 @@ impl Rig {
             Get { .. } | ReadRanges(_) => request.perform(&mut self.store),
             other => panic!("{other:?}"),
         };
-        let mut effects = Vec::new();
-        let mut files = NoFiles;
-        let mut world =
-            World { now: self.now, wall: self.wall, files: &mut files, guard: &mut Catch };
+        let (mut effects, files) = (Vec::new(), &mut NoFiles);
+        let mut world = World { now: self.now, wall: self.wall, files, guard: &mut Catch };
         self.task.stored(token, reply, &mut world, &mut effects);
         self.perform(effects);
     }

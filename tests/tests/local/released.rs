@@ -8,7 +8,6 @@ use std::ops::RangeInclusive;
 use std::process::Command;
 
 use gear_core::link::handshake::{Hello, Refusal, Welcome};
-use gear_core::master::state::State;
 use gear_core::wire::message::HEADER_BYTES;
 use gear_core::wire::{decode_message, encode_message};
 use gear_tests::process::Room;
@@ -50,7 +49,7 @@ fn sorted(room: &Room, folder: &str) -> Vec<String> {
 const SINKS: [&str; 6] = ["minutes", "regular", "texts", "total", "windows", "words"];
 
 #[test]
-fn the_handshakes_and_the_masters_state_of_the_releases_are_read_and_written_unchanged() {
+fn the_handshakes_of_the_releases_are_read_and_written_unchanged() {
     fn check<T: Serialize + DeserializeOwned + Debug>(content: &[u8]) {
         let mut message = vec![1, 0, 0, 0];
         let sum = crc32c::crc32c_append(crc32c::crc32c(&message), content);
@@ -76,7 +75,8 @@ fn the_handshakes_and_the_masters_state_of_the_releases_are_read_and_written_unc
             "Hello" => check::<Hello>(&bytes),
             "Welcome" => check::<Welcome>(&bytes),
             "Refusal" => check::<Refusal>(&bytes),
-            "State" => check::<State>(&bytes),
+            // The tests of the masters migrate it.
+            "State" => {}
             _ => panic!("a type without a check: {name}"),
         }
     }

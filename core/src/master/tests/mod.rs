@@ -10,6 +10,7 @@ mod parts;
 mod places;
 mod random;
 mod rebalancing;
+mod released;
 mod scenarios;
 mod untimely;
 mod updates;

@@ -28,7 +28,7 @@ use crate::worker::{Worker, WorkerConfig, WorkerEffect, WorkerInput};
 
 pub(super) const CLIENT: u64 = 77;
 /// The kind of a part of the state on disk.
-const PART_KIND: u16 = 0x5114;
+const PART_KIND: u16 = 0x5115;
 const STEP: Duration = millis(10);
 /// How long a child takes to start listening.
 const START: Duration = millis(50);
