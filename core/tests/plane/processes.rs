@@ -296,7 +296,7 @@ fn changed_declarations_are_refused_by_name() {
         assert!(refused.contains(word), "{word} is missing in: {refused}");
     }
     let refused = before.start("p", 1, restore(2, &[&grown])).failed.expect("refused");
-    for word in ["p: state more", "str", "no longer declared", "--fresh"] {
+    for word in ["p: state more", "str", "no longer declared", "--drop-state"] {
         assert!(refused.contains(word), "{word} is missing in: {refused}");
     }
 }
