@@ -12,7 +12,7 @@ use crate::checkpoint::EpochRecord;
 use crate::checkpoint::history::History;
 use crate::checkpoint::recovery::{LeftBehind, left_behind};
 use crate::collect::CollectMap;
-use crate::control::{AppOutcome, AppSpec, JobArguments};
+use crate::control::{AppOutcome, AppSpec, JobArguments, TargetId};
 use crate::dag::part::has_same_streams;
 use crate::dag::scale::find;
 use crate::dag::{Graph, Kind, part};
@@ -33,6 +33,8 @@ pub struct DescribedJob {
     pub output: BTreeMap<String, String>,
     /// The kind of connector, by source or sink.
     pub connectors: BTreeMap<String, String>,
+    /// See [`AppSpec::targets`].
+    pub targets: BTreeSet<TargetId>,
     /// What its streams carry. Only the update of a part needs this.
     pub streams: Option<StreamTypes>,
 }
@@ -160,7 +162,8 @@ pub fn plan(
     if let Some(old) = old.as_ref().filter(|old| old.name != new.name) {
         return Err(ChangeRefusal::OtherJob(new.name.clone(), *app, old.name.clone()));
     }
-    let mut spec = AppSpec { arguments: new.arguments.clone(), ..next.clone() };
+    let (arguments, targets) = (new.arguments.clone(), new.targets.clone());
+    let mut spec = AppSpec { arguments, targets, ..next.clone() };
     if let UpdateScope::Part(processors, more) = &replaces {
         spec = spec.in_part(processors.clone(), *more);
     }

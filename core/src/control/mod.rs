@@ -11,6 +11,7 @@ pub(crate) mod health;
 mod part;
 mod quorum;
 mod reason;
+mod rivals;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,7 @@ pub use part::ReplacedPart;
 pub use quorum::Position;
 pub(crate) use quorum::{QuorumContent, QuorumMessage, VoteClaim};
 pub use reason::{Reason, ReasonKind};
+pub use rivals::TargetId;
 
 use crate::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId, TaskId,
@@ -124,6 +126,8 @@ pub struct AppSpec {
     pub from: Option<String>,
     /// The part of the app that this version replaces; none if it replaces the whole app.
     pub part: Option<ReplacedPart>,
+    /// The tables, topics and remote folders to which no other app of the job may write.
+    pub targets: BTreeSet<TargetId>,
 }
 
 impl AppSpec {

@@ -8,7 +8,7 @@ use gear_core::link::handshake::VERSIONS;
 use gear_tests::{repository_files, root};
 
 /// The version, and the digest of the definitions that belong to it.
-const DIGESTED: (u16, u64) = (16, 0xa592_81d9_e05d_6af5);
+const DIGESTED: (u16, u64) = (16, 0x04ff_5184_4524_8604);
 
 /// Types outside of `core` that a node and the processes of jobs exchange.
 const OF_CHILDREN: [&str; 3] = [

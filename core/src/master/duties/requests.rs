@@ -204,6 +204,9 @@ pub(super) fn admit(
         return Reply::Refused { reason };
     }
     drop(others);
+    if let Some(reason) = doubled_or_no_output(&spec, after, view.state, change) {
+        return Reply::Refused { reason };
+    }
     let new = change.delta.apps.iter().filter(|(_, app)| app.submission.is_some()).count();
     // An app that continues from one that runs takes its place.
     let old = after.and_then(|old| view.state.app(old));
@@ -238,6 +241,24 @@ pub(super) fn admit(
     }
     change.app(id, &app);
     Reply::Submitted { app: id }
+}
+
+/// Why an app would write what another one writes, or would succeed without reading its input.
+pub(super) fn doubled_or_no_output(
+    spec: &AppSpec,
+    after: Option<AppId>,
+    state: &State,
+    change: &StateChange,
+) -> Option<String> {
+    let is_finished = |app: &App| app.outcome() == Some(&AppOutcome::Finished);
+    if let Some(before) = after.filter(|it| state.app(*it).is_some_and(is_finished)) {
+        return Some(format!(
+            "{before} has finished, so an app that continues it would read nothing, not even new \
+             input: `gear-node submit` runs the job from the beginning"
+        ));
+    }
+    let running = known(state, change).filter(|(_, app)| app.outcome.is_none());
+    spec.rivalry(&Vec::from_iter(running.map(|(id, app)| (id, app.spec()))))
 }
 
 /// Drains a worker, or lets it have work again.
@@ -443,7 +464,8 @@ pub(super) fn check(spec: &AppSpec, scheduler: &Scheduler) -> Result<(), String>
     let labels = spec.labels.iter().map(|(name, value)| name.len() + value.len());
     let replaced = spec.part.iter().flat_map(|part| &part.processors);
     let arguments = spec.arguments.iter().chain(replaced).map(|argument| argument.len() + 1);
-    let texts = labels.chain(arguments).sum::<usize>() + spec.binary.len() + spec.strategy.len();
+    let others = spec.binary.len() + spec.strategy.len() + spec.targets.len() * size_of::<u64>();
+    let texts = labels.chain(arguments).sum::<usize>() + others;
     if texts > SPEC_BYTES_MAX {
         return Err(format!(
             "arguments and labels take {texts} bytes, but the limit is {SPEC_BYTES_MAX}: put them \

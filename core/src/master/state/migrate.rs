@@ -2,7 +2,7 @@
 //!
 //! Each master migrates its own disk, and those with the same state get the same result.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -95,8 +95,8 @@ fn app(old: AppV1) -> App {
     let record = |(term, first, old)| AppMasterRecord { term, first, assignment: assignment(old) };
     let master = master.map(|it| it.map(record));
     let executors = executors.map(|it| it.map(assignment));
-    let gone: u64 = executors.gone().map(|(first, last)| last - first + 1).sum();
-    let numbers = executors.len() as u64 + gone;
+    let gone = executors.gone().map(|(first, last)| last.saturating_add(1).saturating_sub(first));
+    let numbers = gone.fold(executors.len() as u64, u64::saturating_add);
     let replaced = submission.as_ref().map_or(0, |Max(Submission { spec, .. })| {
         match spec.range() {
             // The steps of such an app took numbers too, so each replacement has skipped one.
@@ -126,6 +126,8 @@ fn app_spec(old: AppSpecV1) -> AppSpec {
         state: old.state,
         from: old.from,
         part,
+        // The program of such an app cannot run any more. Its update names the targets.
+        targets: BTreeSet::new(),
     }
 }
 

@@ -12,6 +12,7 @@ mod random;
 mod rebalancing;
 mod released;
 mod scenarios;
+mod second_start;
 mod untimely;
 mod updates;
 mod world;

@@ -5,10 +5,12 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::control::{AppOutcome, AppSpec, DesiredState, Resources};
-use crate::crdt::{Map, Numbered, Register};
+use crate::crdt::{Lattice as _, Map, Numbered, Register, Removable};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId, RequestId};
 use crate::master::quorum::Replicated as _;
-use crate::master::state::{App, AppMasterRecord, Assignment, State, WorkerIncarnation};
+use crate::master::state::{
+    App, AppMasterRecord, Assignment, State, WorkerIncarnation, WorkerRecord,
+};
 
 const SAMPLES: [&str; 4] = [
     include_str!("../../../../tests/fixtures/released/messages.txt"),
@@ -29,6 +31,13 @@ type AppV1 = (
     (Map<NodeId, ()>, Option<Register<AppOutcome>>, Epoch),
 );
 
+type StateV1 = (
+    Numbered<AppV1>,
+    Removable<NodeId, Register<WorkerRecord>>,
+    Removable<NodeId, ()>,
+    Numbered<Register<RequestId>>,
+);
+
 fn as_version_1(app: App) -> AppV1 {
     let spec = |it: AppSpec| {
         let needs = (it.executors, it.executor, it.app_master, it.labels, it.strategy, it.priority);
@@ -47,20 +56,21 @@ fn as_version_1(app: App) -> AppV1 {
 }
 
 #[test]
-fn each_field_of_a_released_app_is_kept() {
+fn each_field_of_a_released_state_is_kept() {
     let mut compared = 0;
     let lines = SAMPLES.iter().flat_map(|it| it.lines());
     for digits in lines.filter_map(|line| line.strip_prefix("State ")) {
         let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).expect("a byte");
         let stored: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect();
-        let (apps, _) = postcard::take_from_bytes::<Numbered<AppV1>>(&stored).expect("it has apps");
-        // The samples are random values. No master stores a range that ends before it begins.
-        let is_possible =
-            |(_, _, _, executors, _): &AppV1| executors.gone().all(|(first, last)| first <= last);
-        if !apps.iter().all(|(_, app)| is_possible(app)) {
-            continue;
-        }
+        let (apps, workers, drains, done) =
+            postcard::from_bytes_exact::<StateV1>(&stored).expect("it is a state of version 1");
         let state = State::from_version_1(&[&stored]).expect("it is read");
+        // Each master joins what it reads, which drops what is both there and removed.
+        let mut others = State::default();
+        others.join(&State { workers, drains, done, ..State::default() });
+        assert_eq!(state.holds.keys().count(), 0, "{digits}");
+        let (no_apps, holds) = Default::default();
+        assert_eq!(State { apps: no_apps, holds, ..state.clone() }, others, "{digits}");
         for (number, app) in apps.iter().filter(|(number, _)| !apps.is_gone(*number)) {
             let migrated = state.app(AppId(number)).cloned().map(as_version_1);
             assert_eq!(migrated.as_ref(), Some(app), "{digits}");

@@ -12,6 +12,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, getpid, test_kill_process};
 
 use gear_connectors::internal::{OwnerLock, durable, lock_for};
+use gear_core::control::TargetId;
 use gear_core::dsl::Job;
 
 use super::{RunError, STATE_PARTS};
@@ -161,8 +162,7 @@ fn target_lock_path(job: &str, target: &str) -> std::io::Result<PathBuf> {
     if !is_ours || !durable::create_private_folder(&folder, |_| false)? {
         return Err(std::io::ErrorKind::PermissionDenied.into());
     }
-    let hash = xxhash_rust::xxh3::xxh3_64(format!("{job} {target}").as_bytes());
-    Ok(folder.join(format!("target-{hash:016x}")))
+    Ok(folder.join(format!("target-{:016x}", TargetId::of(job, target).0)))
 }
 
 fn patiently(file: &File) -> Result<(), TryLockError> {

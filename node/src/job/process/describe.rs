@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use gear_connectors::driver::Registry;
 use gear_core::collect::CollectMap;
+use gear_core::control::TargetId;
 use gear_core::dag::{Graph, explain_dot, explain_text};
 use gear_core::dsl::{SinkInfo, SourceInfo};
 use gear_core::executor::Program;
@@ -17,6 +18,7 @@ use super::input::{WITH_INPUT, print_input};
 use super::streams::{WITH_STREAMS, print_streams};
 use crate::job::embedded::check_new_output;
 use crate::job::parsed::ParsedCommand;
+use crate::job::targets::on_servers;
 use crate::runtime::print;
 
 /// This environment variable tells a binary to describe its job.
@@ -64,9 +66,10 @@ pub(crate) struct Description {
     pub output: BTreeMap<String, String>,
     /// The kind of connector of each source and sink, such as `kafka`, if it names one.
     pub connectors: BTreeMap<String, String>,
-    /// The tables and topics to which no other app of this job may write.
+    /// The tables and topics to which no other app of this job may write. A program of another
+    /// protocol names none, and has to be described for its refusal.
     #[serde(default)]
-    pub targets: BTreeSet<String>,
+    pub targets: BTreeSet<TargetId>,
 }
 
 /// Prints the description of a job.
@@ -131,7 +134,7 @@ pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
             .filter_map(|sink| Some((sink.name.clone(), sink.connector.place()?)))
             .collect_map(),
         connectors: connectors(&built.sources, &built.sinks),
-        targets: crate::job::targets::on_servers(&built),
+        targets: on_servers(&built).iter().map(|target| TargetId::of(name, target)).collect(),
     };
     print_answer(MARK, &description)
 }

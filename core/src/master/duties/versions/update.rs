@@ -16,7 +16,7 @@ use crate::master::duties::autoscaling::granted;
 use crate::master::duties::placement::needs;
 use crate::master::duties::preemption::vacate_surplus;
 use crate::master::duties::requests::{
-    admit, answered, check, done, is_done, known, no_app, on_wish, set_held,
+    admit, answered, check, done, doubled_or_no_output, is_done, known, no_app, on_wish, set_held,
 };
 use crate::master::duties::{LeaderView, StateChange};
 use crate::master::state::{App, State, Submission};
@@ -62,6 +62,7 @@ pub(in crate::master::duties) fn update<F: Faults>(
     let ends_hold = JobArguments::parse(&spec.arguments).range().is_none();
     let hindrance = hindrance(old, app, view.state, change)
         .or_else(|| check(&spec, view.scheduler).err())
+        .or_else(|| doubled_or_no_output(&spec, Some(old), view.state, change))
         .or_else(|| missing_room(view, old, &spec, change));
     if let Some(reason) = hindrance {
         return Reply::Refused { reason };

@@ -10,7 +10,6 @@ mod locality;
 pub(super) mod logs;
 pub(super) mod output;
 pub(super) mod quarantine;
-pub(super) mod rivals;
 pub(super) mod savepoints;
 pub(super) mod state;
 pub(super) mod submit;
@@ -321,12 +320,6 @@ pub(super) async fn restart(
 ) -> Result<Json<Submitted>, Problem> {
     let app = api.app(&app).await?;
     check_state(&api, &app).await?;
-    if app.outcome.is_some()
-        && let Ok(job) = api.describer().describe_app(&app).await
-        && let Some(obstacle) = rivals::rival(&api, &app.spec, &job).await?
-    {
-        return Err(Problem::new(Code::Refused, obstacle));
-    }
     let request = ClientRequest::Restart { app: app.app };
     match api.ask_once(id, request).await? {
         gear_core::control::Reply::Submitted { app: new } => {

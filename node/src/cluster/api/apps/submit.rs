@@ -15,7 +15,6 @@ use super::TAG;
 use super::binaries::spread;
 use super::forgotten::{UnknownApp, avoid_old_state, check_state, unknown_app};
 use super::locality::tell_input;
-use super::rivals::rival;
 use super::savepoints::{find_savepoint, note_on};
 use crate::cluster::api::changes::versions::submitted;
 use crate::cluster::api::http::extract::{Idempotency, Json as Body};
@@ -169,7 +168,6 @@ async fn prepare(
     } else {
         None
     };
-    let obstacle = obstacle.or(rival(api, &spec, &description).await?);
     Ok(Submission { digest, spec, description, note, obstacle })
 }
 
@@ -186,7 +184,9 @@ pub(crate) async fn preview(
         let needs = "the labels, slots and memory of one executor";
         format!("`{}` would not run, because no node has {needs}: see `gear-node nodes`", spec.name)
     });
-    match obstacle.or(too_large) {
+    let (apps, _) = api.apps().await?;
+    let running = apps.iter().filter(|it| it.outcome.is_none()).map(|it| (it.app, &it.spec));
+    match obstacle.or(spec.rivalry(&Vec::from_iter(running))).or(too_large) {
         Some(obstacle) => Err(Problem::new(Code::Refused, obstacle)),
         None => Ok(Submitted { note, ..submitted(0, &spec.name, &description) }),
     }
@@ -325,6 +325,7 @@ fn spec(
         state: String::new(),
         from: request.from.clone(),
         part: None,
+        targets: description.targets.clone(),
     })
 }
 
@@ -453,12 +454,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_second_app_of_a_job_does_not_write_to_the_table_of_one_that_runs() {
+    async fn a_dry_run_tells_that_an_app_of_the_job_writes_to_the_table_already() {
         let double = Arc::new(Double::new(1));
         let api = api(&double, Access::everybody(), None);
         let request = known_job(&api);
         let digest: Digest = request.binary.parse().expect("it is one");
-        let job = Description { targets: ["the table".into()].into(), ..description() };
+        let target = |job| gear_core::control::TargetId::of(job, "the table");
+        let job = Description { targets: [target("job")].into(), ..description() };
         let job_of = |arguments: &[String]| {
             let job = Description { arguments: arguments.into(), ..job.clone() };
             api.describer().keep((digest, arguments.into()), Arc::new(job));
@@ -466,18 +468,17 @@ mod tests {
         let ask = async |arguments: &[String]| {
             job_of(arguments);
             let request = SubmitRequest { arguments: arguments.into(), ..request.clone() };
-            let prepared = prepare(&api, request, StateFolder::ByNumber).await;
-            prepared.expect("it is a job").obstacle.unwrap_or_default()
+            let seen = preview(&api, request, StateFolder::ByNumber).await;
+            seen.is_err_and(|it| it.detail.contains("would get each record twice"))
         };
-        let run = |binary| {
-            let running = &mut double.apps.lock().expect("not poisoned")[0].spec;
-            (running.binary, running.arguments) = (binary, vec!["--live".into()]);
+        let run = |job| {
+            double.apps.lock().expect("not poisoned")[0].spec.targets = [target(job)].into();
         };
-        run(vec![1; 32]);
-        assert_eq!(ask(&["--live".into()]).await, "");
-        run(digest.to_bytes());
-        assert!(ask(&["--live".into()]).await.contains("writes to the table too"));
-        assert_eq!(ask(&["--write-again".into()]).await, "");
+        run("another job");
+        assert!(!ask(&["--live".into()]).await);
+        run("job");
+        assert!(ask(&["--live".into()]).await);
+        assert!(!ask(&["--write-again".into()]).await);
     }
 
     #[test]

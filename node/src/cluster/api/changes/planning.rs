@@ -33,6 +33,11 @@ impl Planned {
                  ARGS {DROP_STATE}` with the binary and the arguments of the earlier version",
                 app.app.0
             ),
+            ChangeRefusal::Misfit(..) if self.is_rollback => format!(
+                "{refusal}. A rollback cannot change the program, so correct the earlier version \
+                 in this way, and run `gear-node update {} BINARY`",
+                app.app.0
+            ),
             _ => refused(refusal).detail,
         };
         self.plan.refusals.iter().map(advised).collect()
@@ -89,8 +94,9 @@ pub(super) fn refused(refusal: &ChangeRefusal) -> Problem {
 }
 
 fn job(of: &Description) -> DescribedJob {
-    let Description { name, arguments, graph, states, output, connectors, .. } = of.clone();
-    DescribedJob { name, arguments, graph, states, output, connectors, streams: None }
+    let Description { name, arguments, graph, states, output, connectors, targets, .. } =
+        of.clone();
+    DescribedJob { name, arguments, graph, states, output, connectors, targets, streams: None }
 }
 
 /// What a request does with an app.

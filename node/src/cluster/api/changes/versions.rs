@@ -11,7 +11,6 @@ use super::part::leave_executors;
 use super::planning::{Planned, plan};
 use super::scaling::{as_scaled, ask_to_scale, shown_as_scaled};
 use crate::cluster::api::apps::TAG;
-use crate::cluster::api::apps::rivals::rival;
 use crate::cluster::api::apps::submit::make_ready;
 use crate::cluster::api::http::auth::shown_arguments;
 use crate::cluster::api::http::extract::{Forwarded, Idempotency, Json as Body};
@@ -97,11 +96,6 @@ pub(super) async fn change(
     // A scale in place has returned by now: it starts no version that reads saved state.
     if !problems.is_empty() {
         return repeated(api, id, app, Problem::new(Code::Refused, problems.join("\n"))).await;
-    }
-    let writes_already =
-        app.outcome.is_none() && old.as_ref().is_some_and(|it| it.targets == description.targets);
-    if !writes_already && let Some(obstacle) = rival(api, &plan.spec, &description).await? {
-        return repeated(api, id, app, Problem::new(Code::Refused, obstacle)).await;
     }
     let folders = match request {
         ChangeRequest::Update { .. } | ChangeRequest::Declared(_) => {
