@@ -53,6 +53,8 @@ pub struct Node {
     data: PathBuf,
     joins: Option<SocketAddr>,
     options: Vec<String>,
+    /// True if it is started without `--checkpoints`.
+    has_own_store: bool,
     /// The network namespace in which the node runs, if it has one of its own.
     namespace: Option<String>,
     child: Option<Child>,
@@ -191,6 +193,7 @@ impl Cluster {
             data: self.path(&format!("node-{number}")),
             joins,
             options: Vec::new(),
+            has_own_store: false,
             namespace: None,
             child: None,
             starts: 0,
@@ -273,6 +276,11 @@ impl Cluster {
         ended
     }
 
+    /// Leaves `--checkpoints` out when this node is started.
+    pub fn omit_checkpoints(&mut self, number: usize) {
+        self.nodes[number].has_own_store = true;
+    }
+
     /// The command that starts a node.
     #[must_use]
     pub fn command(&self, number: usize) -> Command {
@@ -297,7 +305,9 @@ impl Cluster {
         command.args(["--listen", &node.listen.to_string(), "--http", &node.http.to_string()]);
         command.args(["--slots", "8", "--memory", "4G"]);
         let local = || format!("file://{}", self.path("checkpoints").display());
-        command.args(["--checkpoints", &self.checkpoints.clone().unwrap_or_else(local)]);
+        if !node.has_own_store {
+            command.args(["--checkpoints", &self.checkpoints.clone().unwrap_or_else(local)]);
+        }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         match node.joins {
             Some(seed) => command.args(["--join", &seed.to_string()]),

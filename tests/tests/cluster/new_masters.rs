@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use gear_core::control::AppOutcome;
+use gear_core::control::{AppOutcome, ClientRequest};
 use gear_core::id::AppId;
 use gear_tests::chaos::Endless;
 use gear_tests::chaos::job::{self, Options};
@@ -28,10 +28,29 @@ fn an_app_does_not_start_over_while_the_disk_of_its_checkpoints_is_away() {
     fs::create_dir(&store).expect("it is ours");
     cluster.signal(0, "CONT");
     cluster.wait_for("the node says what is missing", |cluster| {
-        cluster.logs().contains("is not there any more on this node")
+        cluster.logs().contains("does not find the cluster's checkpoint store")
     });
     fs::remove_dir_all(&store).expect("it is ours");
     fs::rename(&elsewhere, &store).expect("it is ours");
+    job.assert_exact(&mut cluster);
+}
+
+#[test]
+fn an_app_does_not_move_to_a_node_that_has_joined_without_the_checkpoint_store() {
+    let mut cluster = Cluster::start(NODE, 1, 1);
+    let job = Endless::start(&mut cluster, JOB);
+    let late = cluster.add();
+    cluster.omit_checkpoints(late);
+    cluster.start_node(late);
+    cluster.wait_for("the node is ready", |cluster| cluster.is_ready(late));
+    let (node, _) = cluster.identity(0).expect("it runs");
+    cluster.request(&ClientRequest::Drain { node, drains: true });
+    cluster.wait_for("the node says what is missing", |cluster| {
+        cluster.logs().contains("does not find the cluster's checkpoint store")
+    });
+    assert_eq!(cluster.children(late).len(), 0);
+    cluster.request(&ClientRequest::Drain { node, drains: false });
+    cluster.stop_node(late);
     job.assert_exact(&mut cluster);
 }
 

@@ -120,11 +120,13 @@ fn judge(
 }
 
 /// Checks the store, and returns the id that it must have. None if that is not known.
+/// `is_private` is true for the store in the data folder of a node without `--checkpoints`.
 ///
 /// # Errors
 /// [`WrongStore`], for the user.
 pub(super) async fn check(
     store: &CheckpointStore,
+    is_private: bool,
     stored: &StoredIdentity,
     gossip: &mut Gossip,
 ) -> Result<Option<String>, WrongStore> {
@@ -171,8 +173,8 @@ pub(super) async fn check(
             made.ok().and_then(Result::ok).flatten()
         }
         Verdict::Empty => return Err(WrongStore::Empty { url, id: used.unwrap_or_default() }),
-        // The version before has started with this store, and the master has to vote.
-        Verdict::Other if is_upgraded => {
+        // The master has to vote, which needs no store.
+        Verdict::Other if is_upgraded || is_private => {
             let wrong = WrongStore::Other { url };
             tracing::warn!(target: "gear", "{wrong}. Until then this node runs no processes");
             return Ok(others.into_iter().next());

@@ -459,12 +459,8 @@ async fn find_store(
     gossip: &mut Gossip,
     cluster: &Cluster,
 ) -> Result<Option<FoundStore>, StartError> {
-    // Without the option, each node has a store in its data folder.
-    if config.checkpoints.is_none() {
-        return Ok(None);
-    }
     let store = cluster.checkpoints();
-    match checkpoints::check(store, stored, gossip).await {
+    match checkpoints::check(store, config.checkpoints.is_none(), stored, gossip).await {
         Ok(None) => Ok(None),
         Ok(Some(id)) => {
             gossip.publish_store(&id).await;

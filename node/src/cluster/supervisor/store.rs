@@ -34,9 +34,9 @@ impl FoundStore {
         let found = timeout(LAUNCH_TIMEOUT, self.store.id(None)).await.ok()?.ok()?;
         (found.as_deref() != Some(&*self.id)).then(|| {
             format!(
-                "the checkpoint store {} is not there any more on this node, and the app would \
-                 start over without it: mount its disk again, or restart the node if another \
-                 store is there on purpose",
+                "this node does not find the cluster's checkpoint store at {}, and the app would \
+                 start over without it: mount its disk again, or restart the node with the \
+                 --checkpoints of the other nodes",
                 self.store.url()
             )
         })
