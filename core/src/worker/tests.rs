@@ -296,6 +296,7 @@ fn an_app_waits_for_a_server_that_refuses_it_and_not_for_a_missing_file() {
         (2, IoErrorKind::Denied, 0, None),
     ] {
         let list = || StoreReply::Names((0..records).map(|_| "log/1".into()).collect());
-        assert_eq!(exit_without_input(AppTerm(term), error, list), exit);
+        let reason = exit_without_input(AppTerm(term), error, &"no input", list);
+        assert_eq!(reason.map(|it| it.kind), exit);
     }
 }

@@ -150,7 +150,10 @@ test(
       const dialog = page.locator("dialog");
       const log = readFileSync(`${folder}/node-0.log`, "utf8");
       const printed = /dashboard +(\S+)/.exec(log)?.[1];
-      assert(printed?.startsWith(`${url}#token=gear_`), "the printed address signs in");
+      const owners = readFileSync(/token file +(\S+)/.exec(log)?.[1] ?? "", "utf8").trim();
+      assert.equal(printed, `${url}#token=${owners}`);
+      const headers = { authorization: `Bearer ${owners}` };
+      assert.equal((await fetch(`${url}api/v1/apps`, { headers })).status, 200);
 
       await page.goto(`${url}#/submit`);
       await page.getByLabel("Token").fill(token);

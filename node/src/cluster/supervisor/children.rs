@@ -620,6 +620,7 @@ mod tests {
         // The binary does not fit the machine.
         let unfit = [reason(Errno::NOENT), reason(Errno::NOEXEC)];
         assert!(unfit.iter().all(|it| it.kind == ReasonKind::Other), "{unfit:?}");
+        assert!(unfit.iter().all(|it| it.text.starts_with("/data/binaries/a")), "{unfit:?}");
         assert!(unfit[0].text.contains("dynamic loader"), "{unfit:?}");
     }
 

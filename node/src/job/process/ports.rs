@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind};
 use std::str::FromStr;
 
-use gear_core::control::Address;
+use gear_core::control::{Address, Reason};
 use gear_net::Transport;
 use serde::{Deserialize, Serialize};
 
@@ -78,8 +78,15 @@ impl JobPorts {
     }
 }
 
+/// Why a process ends that cannot listen. This is not the fault of its app, so the masters keep
+/// trying.
+pub(super) fn cannot_listen(error: io::Error) -> Reason {
+    Reason::node_not_ready(error)
+}
+
 #[cfg(test)]
 mod tests {
+    use gear_core::control::ReasonKind;
     use gear_net::Listener as _;
     use gear_net::tcp::Tcp;
 
@@ -100,13 +107,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_range_is_named() {
+    async fn a_full_range_is_named_and_not_held_against_the_app() {
         let mut ports = JobPorts { host: "127.0.0.1".into(), range: None };
         let taken = ports.listen(&Tcp::new()).await.expect("there is a port");
         let address = taken.address();
         let (_, port) = address.0.rsplit_once(':').expect("it has a port");
         ports.range = format!("{port}-{port}").parse().ok();
-        let reason = ports.listen(&Tcp::new()).await.expect_err("it is taken").to_string();
-        assert!(reason.contains(&format!("--job-ports {port}-{port} are in use")), "{reason}");
+        let reason = cannot_listen(ports.listen(&Tcp::new()).await.expect_err("it is taken"));
+        assert_eq!(reason.kind, ReasonKind::NodeNotReady);
+        assert!(reason.text.contains(&format!("--job-ports {port}-{port} are in use")), "{reason}");
     }
 }

@@ -9,7 +9,7 @@ use std::time::Instant;
 use gear_connectors::driver::Registry;
 use gear_core::checkpoint::plan::AppPlan;
 use gear_core::checkpoint::record::{FOLDER, Identity};
-use gear_core::control::{Address, LaunchOrder, Reason, ReasonKind, Role};
+use gear_core::control::{Address, LaunchOrder, Reason, Role};
 use gear_core::effect::StoreRequest;
 use gear_core::executor::{PreparedState, Program};
 use gear_core::host::process::Process;
@@ -31,7 +31,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::ports::JobPorts;
+use super::ports::{JobPorts, cannot_listen};
 use super::protocol::{FromChild, Launch, NO_WORKER, ToChild, read, write};
 use super::watch::WatchedGuard;
 use super::watchdog::run_watchdog;
@@ -233,11 +233,8 @@ fn run_role(
                     };
                     let list = StoreRequest::List { prefix: FOLDER.to_owned() };
                     let list_log = || erased::block_on(services, perform(&*objects, list));
-                    if let Some(kind) = exit_without_input(term, cause.kind, list_log) {
-                        return Err(match kind {
-                            ReasonKind::Outage => Reason::outage(error),
-                            kind => Reason::new(kind, error.to_string()),
-                        });
+                    if let Some(reason) = exit_without_input(term, cause.kind, &error, list_log) {
+                        return Err(reason);
                     }
                     (AppPlan::new(Identity::default(), 0), Some(error.to_string()))
                 }
@@ -324,8 +321,7 @@ impl ProcessDrivers {
         };
         let (runtime, transport) = connected.map_err(|error| error.to_string())?;
         runtime.block_on(async {
-            // That is not the fault of the app, so the masters keep trying.
-            let listener = at.listen(&transport).await.map_err(Reason::node_not_ready)?;
+            let listener = at.listen(&transport).await.map_err(cannot_listen)?;
             let address = Listener::<ProcessTransport>::address(&listener);
             let drivers = of_job(transport, store, io, guard);
             // Credit bounds what a link sends. A time slice of a source may still emit 256 records

@@ -9,7 +9,7 @@ use gear_net::clock::SystemClock;
 use gear_net::runtime::spawned;
 use gear_net::{Drivers, EventLoop, Limits, Listener, Platform, Transport};
 
-use super::ports::JobPorts;
+use super::ports::{JobPorts, cannot_listen};
 use super::watch::WatchdogGuard;
 use crate::runtime::drivers::transport::{ProcessTransport, TransportConfig};
 use crate::runtime::drivers::{Nothing, notice};
@@ -57,7 +57,7 @@ fn run(
 ) -> Result<(), Reason> {
     let (runtime, transport) = wiring.connect().map_err(|error| error.to_string())?;
     runtime.block_on(async {
-        let listener = at.listen(&transport).await.map_err(Reason::node_not_ready)?;
+        let listener = at.listen(&transport).await.map_err(cannot_listen)?;
         let address = Listener::<ProcessTransport>::address(&listener);
         // This fails only if the executor has given up already.
         let _ = started.send(Ok(address));
