@@ -202,6 +202,10 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
         }))
     }
 
+    fn earlier_place(&self, saved: &[Partition]) -> Option<String> {
+        self.arrivals().earlier_place(saved)
+    }
+
     fn added(
         &self,
         read: &[Partition],

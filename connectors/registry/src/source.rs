@@ -167,6 +167,10 @@ impl<T: Owned, F: Faults, R: Reads<T>> SourceConnector for AvroSource<T, F, R> {
         self.messages.changed(read, finished, files)
     }
 
+    fn ends_at_start(&self) -> bool {
+        self.messages.ends_at_start()
+    }
+
     fn discovers(&self) -> bool {
         self.messages.discovers()
     }

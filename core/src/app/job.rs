@@ -77,7 +77,7 @@ pub fn plan_job(
             };
             plan.heirs.set_reconcile(processor.uid.clone(), Arc::new(reconcile));
             let connector = Arc::clone(&source.connector);
-            let earlier_place = move |saved: &[&str]| connector.earlier_place(saved);
+            let earlier_place = move |saved: &[Partition]| connector.earlier_place(saved);
             plan.heirs.earlier_places.insert(processor.uid.clone(), Arc::new(earlier_place));
         }
     }

@@ -155,7 +155,8 @@ pub enum Failure {
     /// A source of a new version has found files, and can read none of them.
     #[error(
         "`{uid}` can read none of the first files of this version: {reason}. Correct the job. If \
-         the files are to blame, correct or remove them, and repeat the update"
+         the files are to blame, correct or remove them, and repeat the update. To let them wait, \
+         add `--on-bad-record keep`"
     )]
     UnreadableOnProbation {
         /// The source.

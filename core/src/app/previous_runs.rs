@@ -157,6 +157,17 @@ impl EarlierRuns {
         Ok(true)
     }
 
+    /// How the input has changed while the job ran that has just finished: the end of a sentence.
+    /// Nothing in the result shows that a file has come too late, or was not complete.
+    pub fn changes_meanwhile(&self, job: &Job, files: &mut dyn Files) -> Option<String> {
+        // What can be read only once cannot be compared.
+        let rewinds = job.sources.iter().all(|source| source.connector.rewinds());
+        let finished = self.finished.as_ref().filter(|_| rewinds)?;
+        // The store can have another clock than the files, and a short job may end right after they
+        // were written. No file is younger than the highest time, so only their lengths count.
+        finished.describe_changes(job, WallTime(i64::MAX), false, files).ok()?
+    }
+
     /// What the job has to do now. `at` is when it had finished.
     ///
     /// # Errors
@@ -171,8 +182,7 @@ impl EarlierRuns {
         let Some(finished) = &self.finished else { return Ok(NextRun::Continue) };
         if job.sources.iter().all(|source| source.connector.rewinds()) {
             // A run whose output is not all visible is still at its end.
-            let at = if finished.is_closed { at } else { WallTime(i64::MAX) };
-            return match finished.describe_changes(job, at, files)? {
+            return match finished.describe_changes(job, at, finished.is_closed, files)? {
                 Some(changes) => Err(RerunRefusal::InputChanged(changes)),
                 None => Ok(NextRun::Continue),
             };
@@ -201,11 +211,13 @@ impl FinishedRun {
         Some(tasks.flat_map(|(_, task)| task.partitions.iter().cloned()).map(as_given).collect())
     }
 
-    /// How the input has changed since then: the end of a sentence.
+    /// How the input has changed since then: the end of a sentence. `has_ended` is false for a run
+    /// that is still at its end.
     fn describe_changes(
         &self,
         job: &Job,
         at: WallTime,
+        has_ended: bool,
         files: &mut dyn Files,
     ) -> Result<Option<String>, SourceError> {
         for source in &job.sources {
@@ -213,6 +225,9 @@ impl FinishedRun {
             let Some(read) = self.partitions(&processor.uid) else {
                 return Ok(Some(alloc::format!("the source `{}` is new", source.name)));
             };
+            if source.connector.ends_at_start() && !has_ended {
+                continue;
+            }
             let changes = source.connector.changed(&read, at, files);
             let changes =
                 changes.map_err(|error| SourceError { name: source.name.clone(), error })?;

@@ -84,7 +84,7 @@ type ForgetFn = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + Send + Sync;
 type ReconcileFn = dyn Fn(Vec<&mut Partition>) + Send + Sync;
 
 /// Says where a source has read before, as `SourceConnector::earlier_place` does.
-type EarlierPlaceFn = dyn Fn(&[&str]) -> Option<String> + Send + Sync;
+type EarlierPlaceFn = dyn Fn(&[Partition]) -> Option<String> + Send + Sync;
 
 /// Knows for each sink what it continues of the output of another app, and of its own. Lets the
 /// partitions of each source know what the others have seen.

@@ -6,27 +6,30 @@ use alloc::vec::Vec;
 use super::plan::AppPlan;
 use super::record::EpochRecord;
 use super::recovery::RecoveryError;
-use crate::api::source::{called, is_real_partition};
+use crate::api::source::{Partition, called, is_real_partition};
+use crate::flow::logic::source::as_given;
 
 /// Compares the sources of a plan with the positions in the epoch from which it continues.
 pub(crate) fn check_input(record: &EpochRecord, plan: &AppPlan) -> Result<(), RecoveryError> {
     if plan.write_again || record.finished {
         return Ok(());
     }
-    let mut saved: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut saved: BTreeMap<&str, Vec<&Partition>> = BTreeMap::new();
     for (key, task) in &record.tasks {
         let begun = task.partitions.iter().filter(|it| it.position.is_some() || it.done);
-        let names = begun.map(|it| called(&it.name)).filter(|it| is_real_partition(it));
-        saved.entry(&key.uid).or_default().extend(names);
+        saved.entry(&key.uid).or_default().extend(begun);
     }
     let is_dropped = |uid: &str| plan.processors.iter().all(|it| it.uid != uid);
     for source in plan.processors.iter().filter(|it| it.source) {
         let present: BTreeSet<&str> = source.partitions.iter().map(|it| called(it)).collect();
-        let shared = |names: &[&str]| names.iter().find_map(|it| present.get::<str>(it).copied());
+        let shared = |saved: &[&Partition]| {
+            let mut names = saved.iter().map(|it| called(&it.name));
+            names.find_map(|it| present.get(it).copied().filter(|it| is_real_partition(it)))
+        };
         let uid = source.uid.clone();
         let Some(own) = saved.get(uid.as_str()) else {
             let mut dropped = saved.iter().filter(|(uid, _)| is_dropped(uid));
-            match dropped.find_map(|(earlier, names)| Some((*earlier, shared(names)?))) {
+            match dropped.find_map(|(earlier, saved)| Some((*earlier, shared(saved)?))) {
                 Some((earlier, partition)) => {
                     let (earlier, partition) = (earlier.into(), partition.into());
                     return Err(RecoveryError::RenamedSource { uid, earlier, partition });
@@ -35,7 +38,12 @@ pub(crate) fn check_input(record: &EpochRecord, plan: &AppPlan) -> Result<(), Re
             }
         };
         let place = plan.heirs.earlier_places.get(&uid).filter(|_| shared(own).is_none());
-        if let Some(earlier) = place.and_then(|place| place(own)) {
+        let given = |it: &&Partition| Partition {
+            name: called(&it.name).into(),
+            ..as_given((*it).clone())
+        };
+        if let Some(earlier) = place.and_then(|place| place(&Vec::from_iter(own.iter().map(given))))
+        {
             return Err(RecoveryError::MovedInput { uid, earlier });
         }
     }
@@ -49,7 +57,6 @@ mod tests {
     use alloc::vec;
 
     use super::*;
-    use crate::api::source::Partition;
     use crate::checkpoint::plan::ProcessorPlan;
     use crate::checkpoint::record::{Identity, TaskKey};
     use crate::message::TaskSnapshot;
@@ -62,7 +69,7 @@ mod tests {
         let mut plan = AppPlan { write_again, ..AppPlan::new(Identity::default(), 1) };
         for (uid, partition) in sources {
             let (uid, partitions) = (uid.to_string(), vec![partition.to_string()]);
-            let place = |saved: &[&str]| saved.first().map(|it| it.to_string());
+            let place = |saved: &[Partition]| saved.first().map(|it| it.name.clone());
             plan.heirs.earlier_places.insert(uid.clone(), Arc::new(place));
             let source = ProcessorPlan { uid, partitions, source: true, ..Default::default() };
             plan.processors.push(source);

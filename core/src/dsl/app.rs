@@ -539,10 +539,14 @@ pub trait SourceAdmin: Send + Sync {
     ) -> Result<Vec<String>, IoError> {
         Ok(Vec::new())
     }
+    #[doc(hidden)]
+    fn ends_at_start(&self) -> bool {
+        false
+    }
     /// See [`SourceConnector::reconcile`].
     fn reconcile(&self, partitions: &mut [Partition]);
     #[doc(hidden)]
-    fn earlier_place(&self, _saved: &[&str]) -> Option<String> {
+    fn earlier_place(&self, _saved: &[Partition]) -> Option<String> {
         None
     }
     /// See [`SourceConnector::distributed_files`].
@@ -625,11 +629,15 @@ impl<S: SourceConnector> SourceAdmin for S {
         SourceConnector::added(self, read, finished, files)
     }
 
+    fn ends_at_start(&self) -> bool {
+        SourceConnector::ends_at_start(self)
+    }
+
     fn reconcile(&self, partitions: &mut [Partition]) {
         SourceConnector::reconcile(self, partitions);
     }
 
-    fn earlier_place(&self, saved: &[&str]) -> Option<String> {
+    fn earlier_place(&self, saved: &[Partition]) -> Option<String> {
         SourceConnector::earlier_place(self, saved)
     }
 

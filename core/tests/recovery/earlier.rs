@@ -18,6 +18,7 @@ use crate::job::{Numbers, Reader, epochs};
 struct Input {
     rewinds: bool,
     changes: Option<&'static str>,
+    ends_at_start: bool,
 }
 
 const NUMBERS: Numbers = Numbers { partitions: 1, len: 3 };
@@ -37,13 +38,17 @@ impl SourceConnector for Input {
         self.rewinds
     }
 
+    fn ends_at_start(&self) -> bool {
+        self.ends_at_start
+    }
+
     fn changed(
         &self,
         read: &[Partition],
         finished: WallTime,
         _: &mut dyn Files,
     ) -> Result<Option<String>, IoError> {
-        assert!(read.len() == 1 && matches!(finished.0, 7 | i64::MAX));
+        assert_eq!((read.len(), finished), (1, WallTime(7)));
         assert_eq!(read[0].position, Some(vec![9]), "as the source gave it");
         Ok(self.changes.map(str::to_owned))
     }
@@ -90,8 +95,8 @@ fn next(log: &Records, job: &Job, output: Option<&str>) -> Result<NextRun, Rerun
 #[test]
 fn a_finished_job_answers_only_for_the_input_that_it_has_read() {
     let (same, grown) = (
-        Input { rewinds: true, changes: None },
-        Input { rewinds: true, changes: Some("`b` is new") },
+        Input { rewinds: true, changes: None, ends_at_start: false },
+        Input { rewinds: true, changes: Some("`b` is new"), ends_at_start: false },
     );
     let finished = log(true, 2);
     assert_eq!(EarlierRuns::of(&finished).finished(), Some(LogNumber(1)));
@@ -106,9 +111,20 @@ fn a_finished_job_answers_only_for_the_input_that_it_has_read() {
 
 #[test]
 fn a_pipe_is_new_at_each_start() {
-    let pipe = job("numbers", Input { rewinds: false, changes: None });
+    let pipe = job("numbers", Input { rewinds: false, changes: None, ends_at_start: false });
     assert_eq!(next(&log(true, 2), &pipe, None), Ok(NextRun::StartOver));
     assert_eq!(next(&log(true, 1), &pipe, None), Ok(NextRun::CloseThenStartOver));
     let refused = next(&log(true, 2), &pipe, Some("out/a")).unwrap_err();
     assert_eq!(refused, RerunRefusal::OutputExists("out/a".to_owned()));
+}
+
+#[test]
+fn a_topic_that_has_grown_does_not_keep_the_last_output_from_becoming_visible() {
+    let file = Input { rewinds: true, changes: Some("it has grown"), ends_at_start: false };
+    let topic = job("numbers", Input { ends_at_start: true, ..file });
+    let refused = Err(RerunRefusal::InputChanged("it has grown".to_owned()));
+    assert_eq!(next(&log(true, 1), &topic, None), Ok(NextRun::Continue));
+    assert_eq!(EarlierRuns::of(&log(true, 2)).changes_meanwhile(&topic, &mut NoFiles), None);
+    assert_eq!(next(&log(true, 2), &topic, None), refused);
+    assert_eq!(next(&log(true, 1), &job("numbers", file), None), refused);
 }

@@ -18,7 +18,7 @@ use crate::random::mix;
 use crate::versioned;
 
 const TAG: u8 = b'A';
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 const WHAT: &str = "the list of the files that were read";
 /// The first bits of a hash choose its chunk, which is the unit of storage.
 const CHUNK_BITS: u32 = 10;
@@ -27,6 +27,9 @@ const ENTRY_BYTES: usize = 12;
 const INLINE_MAX: usize = 1_024;
 /// The version of what the release 137cd92b has found.
 const INHERITED: u32 = 0;
+
+/// The number of all known files, and the chunks that the state does not have.
+type StoredFiles = (usize, Vec<(u16, Vec<u8>)>);
 
 /// What a listing shows about a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +41,8 @@ pub(super) enum Listed {
 
 #[derive(Debug, Default)]
 pub(super) struct Known {
+    /// The folder in which the files were found; empty if that is not known.
+    pub(super) folder: String,
     versions: BTreeMap<u64, u32>,
     /// The chunks that the state does not have as they are.
     unsaved: BTreeSet<u16>,
@@ -65,9 +70,11 @@ impl Known {
     }
 
     pub(super) fn restore(position: &[u8]) -> Result<Self, String> {
-        let (len, chunks): (usize, Vec<(u16, Vec<u8>)>) =
-            versioned::decode(TAG, VERSION, WHAT, position)?;
-        let mut known = Self::default();
+        let ((len, chunks), folder): (StoredFiles, _) = match position.get(1) {
+            Some(1) => (versioned::decode(TAG, 1, WHAT, position)?, String::new()),
+            _ => versioned::decode(TAG, VERSION, WHAT, position)?,
+        };
+        let mut known = Self { folder, ..Self::default() };
         for (chunk, bytes) in chunks {
             known.unsaved.insert(chunk);
             known.decode(&bytes);
@@ -76,10 +83,15 @@ impl Known {
         Ok(known)
     }
 
-    pub(super) fn position(&self) -> Vec<u8> {
-        let len = self.unloaded.map_or(self.versions.len(), |(_, len)| len);
+    /// How many files are known, with those that are not loaded yet.
+    pub(super) fn count(&self) -> usize {
+        self.unloaded.map_or(self.versions.len(), |(_, len)| len)
+    }
+
+    /// The position of a source that looks for its files in this folder.
+    pub(super) fn position(&self, folder: &str) -> Vec<u8> {
         let chunks: Vec<_> = self.unsaved.iter().map(|it| (*it, self.encode(*it))).collect();
-        versioned::encode(TAG, VERSION, &(len, chunks)).expect("postcard encodes numbers")
+        versioned::encode(TAG, VERSION, &(self.count(), chunks, folder)).expect("it is plain data")
     }
 
     /// Loads and saves what is due. It is pending while the task fetches a part of the state.

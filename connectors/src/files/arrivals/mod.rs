@@ -10,6 +10,7 @@ mod tests;
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use gear_core::api::source::{ARRIVALS, ConnectorFigure, Partition, SourceContext, begins_at};
 use gear_core::api::{FileInfo, Files};
@@ -18,6 +19,7 @@ use gear_core::flow::state::SourceState;
 use gear_core::time::{Duration, Time};
 
 use super::follow::lister::Lister;
+use super::follow::names::plain;
 use super::partition;
 use super::sink::own_folders::leave_out;
 use super::text::error::is_missing;
@@ -47,6 +49,16 @@ pub(crate) fn is_object(path: &str) -> bool {
     !capabilities(path).renames
 }
 
+fn common_folder(patterns: &[String]) -> String {
+    let is_fixed = |part: &&str| !part.contains(['*', '?', '[']) && *part != ".";
+    let folders =
+        patterns.iter().map(|it| Vec::from_iter(plain(it).split('/').take_while(is_fixed)));
+    let common = folders.reduce(|one, other| {
+        one.into_iter().zip(other).map_while(|(one, other)| (one == other).then_some(one)).collect()
+    });
+    common.unwrap_or_default().join("/")
+}
+
 /// A file that could not be read.
 #[derive(Debug)]
 struct Unreadable {
@@ -61,6 +73,8 @@ struct Unreadable {
 #[derive(Debug, Default)]
 pub struct Arrivals {
     patterns: Vec<String>,
+    /// The deepest folder that has all which the patterns stand for.
+    folder: String,
     is_whole: Option<IsWhole>,
     /// `None` unless this task finds the new files.
     known: Option<Known>,
@@ -86,7 +100,7 @@ impl Arrivals {
     /// Without `is_whole`, each file is read as soon as it is listed.
     #[must_use]
     pub fn new(patterns: Vec<String>, is_whole: Option<IsWhole>) -> Self {
-        Self { patterns, is_whole, ..Self::default() }
+        Self { folder: common_folder(&patterns), patterns, is_whole, ..Self::default() }
     }
 
     /// With `true`, a file that gets other content only causes a warning.
@@ -120,7 +134,17 @@ impl Arrivals {
         self.ignores_replaced = true;
         let new = self.admit(&found, &mut known, Time::ZERO, files).unwrap_or_default();
         let new = new.into_iter().map(|it| it.name);
-        Ok([begins_at(ARRIVALS, &known.position())].into_iter().chain(new).collect())
+        Ok([begins_at(ARRIVALS, &known.position(&self.folder))].into_iter().chain(new).collect())
+    }
+
+    /// For `SourceConnector::earlier_place`: files are known by their paths, so a copy of them in
+    /// another folder would be read again.
+    #[must_use]
+    pub fn earlier_place(&self, saved: &[Partition]) -> Option<String> {
+        let position = saved.iter().find(|it| it.name == ARRIVALS)?.position.as_deref()?;
+        let known = Known::restore(position).ok().filter(|it| it.count() > 0)?;
+        let (before, now) = (Path::new(&known.folder), Path::new(&self.folder));
+        (!before.starts_with(now) && !now.starts_with(before)).then_some(known.folder)
     }
 
     /// Takes note of a partition with which the task starts.
@@ -326,7 +350,7 @@ impl Arrivals {
     /// Completes the positions of the reader.
     pub fn save(&self, positions: &mut Vec<Partition>) {
         if let Some(own) = positions.iter_mut().find(|it| it.name == ARRIVALS) {
-            own.position = self.known.as_ref().map(Known::position);
+            own.position = self.known.as_ref().map(|known| known.position(&self.folder));
         }
         positions
             .extend(self.unreadable.values().filter_map(|it| Some(it.next.as_ref()?.1.clone())));

@@ -250,8 +250,26 @@ fn objects_that_were_read_cost_neither_requests_nor_bytes_of_a_position() {
     (0..3).for_each(|_| _ = reader.advance(&mut cx(bucket)).unwrap());
     assert!(reader.is_caught_up());
     let positions = saved(&reader);
-    assert_eq!(positions[0].position.as_deref(), Some(&b"A\x01\xa0\x8d\x06\0"[..]));
+    assert_eq!(positions[0].position.as_deref(), Some(&b"A\x02\xa0\x8d\x06\0\x09s3://b/in"[..]));
     let mut without_state = followed().source();
     without_state.open(&positions, &mut cx(bucket)).unwrap();
     assert!(without_state.advance(&mut cx(bucket)).unwrap_err().contains("is damaged"));
+}
+
+#[test]
+fn a_source_knows_whether_it_still_follows_the_objects_that_it_has_read() {
+    let mut bucket = Bucket::new();
+    let earlier = |patterns: &[&str], bucket: &Bucket| {
+        source(patterns.iter().copied()).follow().earlier_place(&saved(&bucket.reader))
+    };
+    assert_eq!(earlier(&["s3://copy/in"], &bucket), None, "nothing has been read");
+    bucket.put("a", "1");
+    bucket.expect("1", &[]);
+    for moved in ["s3://copy/in", "s3://b/in-copy/*", "gs://b/in"] {
+        assert_eq!(earlier(&[moved], &bucket).as_deref(), Some("s3://b/in"), "{moved}");
+    }
+    for same in [&["s3://b/in/"][..], &["s3://b/in/*.json"], &["s3://b"], &["s3://c", "s3://b/in"]]
+    {
+        assert_eq!(earlier(same, &bucket), None, "{same:?}");
+    }
 }

@@ -34,7 +34,7 @@ const BANNER_BYTES_MAX: u64 = 1_024;
 /// How many of its last lines the trail of a quiet log keeps. They tell an edited copy of it.
 const SETTLED_LINES: usize = 8;
 /// An edited copy has this many of the seven pairs of those lines: an edit of one line breaks two.
-const EDITED_PAIRS_MIN: usize = 5;
+const EDITED_PAIRS_MIN: usize = 2;
 /// They are looked for up to this many bytes before and behind their old place.
 const EDITED_SHIFT_MAX: u64 = 1_024 * 1_024;
 
@@ -162,23 +162,32 @@ impl Trail {
         }
     }
 
-    /// True if another file has most of the last lines, at about the same place. Lines that repeat
-    /// count once, because each file of such a log has them.
+    /// True if another file has several of the last lines, at about the same place. Lines that
+    /// repeat count once, because each file of such a log has them.
     pub(crate) fn is_edited_in(&self, path: &str, files: &mut dyn Files) -> Result<bool, IoError> {
-        fn pairs(marks: impl Iterator<Item = Mark>) -> BTreeSet<[(u16, u16); 2]> {
-            let lines: Vec<_> = marks.map(|mark| (mark.len, mark.checksum)).collect();
-            lines.array_windows().copied().collect()
-        }
-        let skipped = self.marks.len().saturating_sub(SETTLED_LINES);
-        let read = pairs(self.marks.iter().skip(skipped).copied());
-        let Some(last) = self.marks.back().filter(|_| read.len() >= EDITED_PAIRS_MIN) else {
+        let (Some(first), Some(last)) = (self.marks.front(), self.marks.back()) else {
             return Ok(false);
         };
+        let sum = |mark: Mark| (mark.len, mark.checksum);
+        let skipped = self.marks.len().saturating_sub(SETTLED_LINES);
+        let read: Vec<_> = self.marks.iter().skip(skipped).copied().map(sum).collect();
+        let distinct = BTreeSet::from_iter(&read);
+        let is_short = skipped == 0 && first.start() == 0;
         let from = last.end.saturating_sub(EDITED_SHIFT_MAX);
         let len = files.stat(path)?.len.min(last.end + EDITED_SHIFT_MAX).saturating_sub(from);
         let text = bytes_at(path, from, len as usize, files)?;
-        let lines = text.split_inclusive(|byte| *byte == b'\n').map(|line| Mark::of(line, 0));
-        Ok(read.intersection(&pairs(lines)).count() >= EDITED_PAIRS_MIN)
+        let lines = text.split_inclusive(|byte| *byte == b'\n').map(|line| sum(Mark::of(line, 0)));
+        let lines: Vec<_> = lines.collect();
+        if is_short {
+            // An edit may leave no pair of so few lines. One equal line may be a header.
+            let begin = &lines[..lines.len().min(2 * SETTLED_LINES)];
+            let kept = distinct.iter().filter(|it| begin.contains(it)).count();
+            return Ok(kept > 1 && 2 * kept > distinct.len());
+        }
+        // Among thousands of lines, single checksums are equal by chance, but pairs are not.
+        let pairs: BTreeSet<&[_; 2]> = read.array_windows().collect();
+        let found: BTreeSet<_> = lines.array_windows().filter(|it| pairs.contains(it)).collect();
+        Ok(2 * distinct.len() > SETTLED_LINES && found.len() >= EDITED_PAIRS_MIN)
     }
 
     /// Forgets the lines behind an offset.

@@ -601,13 +601,14 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
         reconcile(partitions);
     }
 
-    fn earlier_place(&self, saved: &[&str]) -> Option<String> {
-        let paths = saved.iter().filter_map(|name| Some(partition::parse(name)?.0));
+    fn earlier_place(&self, saved: &[Partition]) -> Option<String> {
+        let paths = saved.iter().filter_map(|it| Some(partition::parse(&it.name)?.0));
         // Objects are forgotten when they are read, and HDFS has patterns of its own.
         let logs: Vec<&str> = paths.filter(|path| capabilities(path).keeps_identity).collect();
         let patterns = Patterns::new(&self.patterns);
         let is_named = logs.iter().any(|path| patterns.stand_for(path));
-        logs.first().filter(|_| !is_named).map(|path| (*path).to_owned())
+        let log = logs.first().filter(|_| !is_named).map(|path| (*path).to_owned());
+        log.or_else(|| self.arrivals().earlier_place(saved))
     }
 
     fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo> {

@@ -163,7 +163,7 @@ impl<T: Decodable, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
         fn added(&self, read: &[Partition], finished: WallTime, files: &mut dyn Files)
             -> Result<Vec<String>, IoError>;
         fn reconcile(&self, partitions: &mut [Partition]);
-        fn earlier_place(&self, saved: &[&str]) -> Option<String>;
+        fn earlier_place(&self, saved: &[Partition]) -> Option<String>;
         fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo>;
         fn total_bytes(&self, files: &mut dyn Files) -> Option<u64>;
     }

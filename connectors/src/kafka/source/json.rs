@@ -54,6 +54,7 @@ impl<T: Decodable, F: Faults> SourceConnector for JsonSource<T, F> {
         fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError>;
         fn changed(&self, read: &[Partition], finished: WallTime, files: &mut dyn Files)
             -> Result<Option<String>, IoError>;
+        fn ends_at_start(&self) -> bool;
         fn discovers(&self) -> bool;
         fn is_bounded(&self) -> bool;
     }

@@ -333,14 +333,18 @@ impl Plan {
     }
 
     /// An error of the cluster, or that it has not answered.
-    fn io_error(&self, error: Option<KafkaError>) -> IoError {
+    fn io_error(&self, error: &KafkaError) -> IoError {
         let kind = match error {
-            Some(KafkaError::UnknownTopic { .. }) => IoErrorKind::NotFound,
-            Some(KafkaError::Refused { .. }) => IoErrorKind::Denied,
+            KafkaError::UnknownTopic { .. } => IoErrorKind::NotFound,
+            KafkaError::Refused { .. } => IoErrorKind::Denied,
             _ => IoErrorKind::Other,
         };
-        let reason = error.map_or("the brokers do not answer".into(), |it| it.to_string());
-        IoError { path: format!("kafka:{}", self.topics.join(",")), reason, kind }
+        IoError { path: self.path(), reason: error.to_string(), kind }
+    }
+
+    /// What an [`IoError`] calls the topics.
+    fn path(&self) -> String {
+        format!("kafka:{}", self.topics.join(","))
     }
 
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, KafkaError> {
@@ -375,22 +379,24 @@ impl<S: Shape, F: Faults> SourceConnector for KafkaSource<S, F> {
     }
 
     fn partitions(&self, files: &mut dyn Files) -> Result<Vec<String>, IoError> {
-        self.plan.partitions(files).map_err(|error| self.plan.io_error(Some(error)))
+        self.plan.partitions(files).map_err(|error| self.plan.io_error(&error))
     }
 
     fn changed(
         &self,
         read: &[Partition],
-        finished: WallTime,
+        _: WallTime,
         files: &mut dyn Files,
     ) -> Result<Option<String>, IoError> {
-        // Records that came while the job ran were never meant to be its input.
-        if !self.plan.until_end || finished == WallTime(i64::MAX) {
+        if !self.plan.until_end {
             return Ok(None);
         }
-        let grown = grown::grown_partition(&self.plan, read, files);
-        let grown = grown.map_err(|error| self.plan.io_error(error))?;
-        Ok(grown.map(|it| format!("partition {} of `{}` has new records", it.partition, it.topic)))
+        let grown = grown::grown_partition(&self.plan, read, files)?;
+        Ok(grown.map(|it| format!("partition {} of `{}` has grown", it.partition, it.topic)))
+    }
+
+    fn ends_at_start(&self) -> bool {
+        self.plan.until_end
     }
 
     fn source(&self) -> KafkaReader<S, F> {

@@ -156,6 +156,13 @@ pub trait SourceConnector: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// True if its input is what was there when the job started, as for a topic that is read to
+    /// its end. What comes later counts only once the job has ended with all output visible.
+    #[doc(hidden)]
+    fn ends_at_start(&self) -> bool {
+        false
+    }
+
     /// The partitions of new input, if [`Self::changed`] has found no other change. Otherwise
     /// empty.
     #[doc(hidden)]
@@ -182,7 +189,7 @@ pub trait SourceConnector: Send + Sync + 'static {
     /// Where the input of these saved partitions is, if the source now names none of it. Its
     /// present input may then be a copy, which it would read again.
     #[doc(hidden)]
-    fn earlier_place(&self, _saved: &[&str]) -> Option<String> {
+    fn earlier_place(&self, _saved: &[Partition]) -> Option<String> {
         None
     }
 

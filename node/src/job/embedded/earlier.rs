@@ -92,24 +92,4 @@ impl Earlier {
         }
         next
     }
-
-    /// How the input has changed while a job ran that has just finished: the end of a sentence.
-    /// Nothing in the result shows that a file has come too late, or was not complete.
-    pub(super) fn changes_meanwhile(
-        job: &Job,
-        store: &dyn ObjectStore,
-        files: &mut dyn Files,
-    ) -> Option<String> {
-        // What can be read only once cannot be compared.
-        if !job.sources.iter().all(|source| source.connector.rewinds()) {
-            return None;
-        }
-        // The store can have another clock than the files, and a short job may end right after they
-        // were written. So only their lengths count.
-        let earlier = Self { finished: WallTime(i64::MAX), ..Self::read(store).ok()? };
-        match earlier.next(job, files) {
-            Err(RunError::InputChanged(changes)) => Some(changes),
-            _ => None,
-        }
-    }
 }

@@ -218,7 +218,8 @@ pub(crate) fn run_with(
         store.clear_cache();
     }
     if matches!(report.outcome, Outcome::Finished { .. })
-        && let Some(changes) = Earlier::changes_meanwhile(job, objects.as_ref(), &mut files)
+        && let Ok(ended) = Earlier::read(objects.as_ref())
+        && let Some(changes) = ended.runs.changes_meanwhile(job, &mut files)
     {
         let text = format!(
             "the input has changed since the job first started: {changes}. The result has only \

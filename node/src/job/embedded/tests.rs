@@ -99,7 +99,8 @@ fn the_clock_of_the_store_does_not_show_that_input_has_changed_while_the_job_ran
     let objects = crate::runtime::drivers::store::local(&state).expect("the folder exists");
     let changes = || {
         let mut files = AnyFiles::new(crate::runtime::drivers::notice);
-        Earlier::changes_meanwhile(&job, objects.as_ref(), &mut files)
+        let earlier = Earlier::read(objects.as_ref()).expect("the log can be read");
+        earlier.runs.changes_meanwhile(&job, &mut files)
     };
     assert_eq!(changes(), None);
     std::fs::write(&input, "one\ntwo\n").expect("there is room");

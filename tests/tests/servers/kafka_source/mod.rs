@@ -45,6 +45,20 @@ fn all_that_is_there_is_read_with_its_keys_headers_and_timestamps() {
 }
 
 #[test]
+fn a_topic_that_ends_with_transactions_has_grown_only_after_another_record() {
+    let services = lease(TEST_MAX);
+    let topic = fresh_topic(&services, 3, &[]);
+    let writer = Writer::transactional(&services, &topic);
+    writer.in_transaction(&topic, 0, "kept", true);
+    writer.in_transaction(&topic, 1, "aborted", false);
+    let mut task = Task::new(source(&services, &topic).until_end());
+    task.read_to_end();
+    assert_eq!((task.records.len(), task.changes()), (1, None));
+    Writer::new(&services).send(&topic, 2, "new", 1);
+    assert_eq!(task.changes(), Some(format!("partition 2 of `{topic}` has grown")));
+}
+
+#[test]
 fn values_in_json_are_lent_to_a_struct_and_a_bad_one_is_refused() {
     #[derive(Clone, Debug, serde::Deserialize, Record)]
     struct Click<'a> {

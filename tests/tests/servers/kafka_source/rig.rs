@@ -266,6 +266,11 @@ impl Task {
         self.open()
     }
 
+    /// How the topics have changed since the task has read them.
+    pub(crate) fn changes(&mut self) -> Option<String> {
+        self.source.changed(&self.reader.positions(), WallTime(0), &mut self.files).unwrap()
+    }
+
     /// Resumes from the positions of the task with another source.
     pub(crate) fn change(&mut self, source: KafkaSource<Whole>) {
         self.stop();

@@ -1,6 +1,6 @@
 //! Another file takes the name of a log, or the source gets another path.
 
-use gear_core::api::source::{Source as _, SourceConnector as _};
+use gear_core::api::source::{Partition, Source as _, SourceConnector as _};
 
 use super::rotation::{LOG, lines, more, start};
 use crate::files::source;
@@ -45,28 +45,47 @@ fn a_longer_file_that_only_ends_like_the_old_one_is_read_from_its_beginning() {
 
 #[test]
 fn an_edited_log_stops_the_job_whether_it_runs_or_not() {
-    let rows = |without| -> String {
-        (0..40).filter(|row| *row != without).map(|row| format!("line-{row}\n")).collect()
-    };
-    for (without, is_down) in [(3, false), (3, true), (36, false), (39, true)] {
+    for (count, removed, is_down) in [
+        (40, &[3][..], false),
+        (40, &[3], true),
+        (40, &[36], false),
+        (40, &[39], true),
+        (40, &[33, 36], false),
+        (3, &[1], false),
+        (5, &[0, 2], true),
+    ] {
+        let rows = |without: &[u32]| -> String {
+            let kept = (0..count).filter(|row| !without.contains(row));
+            kept.map(|row| format!("line-{row}\n")).collect()
+        };
         let mut disk = ModelDisk::new(0);
-        disk.put(LOG, rows(99));
+        disk.put(LOG, rows(&[]));
         let connector = source([LOG]).follow();
         let mut reader = start(&connector, &[], &mut disk);
-        assert_eq!(more(&mut reader, &mut disk), lines(&rows(99)));
-        disk.put(LOG, rows(without));
+        assert_eq!(more(&mut reader, &mut disk), lines(&rows(&[])));
+        disk.put(LOG, rows(removed));
         if is_down {
             reader = start(&connector, &saved(&reader), &mut disk);
         }
         let mut reads = (0..15).map(|_| read(&mut reader, &mut disk, usize::MAX, text));
         let first = reads.find(|lines| *lines != Ok(Vec::new())).expect("it notices the file");
-        assert!(first.is_err_and(|it| it.contains("was edited")), "without line {without}");
+        assert!(first.is_err_and(|it| it.contains("was edited")), "{count} without {removed:?}");
     }
 }
 
 #[test]
+fn a_short_log_with_the_header_of_the_one_before_is_new() {
+    let mut disk = ModelDisk::new(0);
+    disk.put(LOG, "header\na\n");
+    let mut reader = start(&source([LOG]).follow(), &[], &mut disk);
+    assert_eq!(more(&mut reader, &mut disk), lines("header a"));
+    disk.put(LOG, "header\nb\nc\n");
+    assert_eq!(more(&mut reader, &mut disk), lines("header b c"));
+}
+
+#[test]
 fn a_source_knows_whether_it_still_names_the_logs_that_it_has_read() {
-    let saved = ["logs/app.log#0-"];
+    let saved = [Partition::new("logs/app.log#0-")];
     assert_eq!(source(["logs"]).follow().earlier_place(&saved), None);
     assert_eq!(source(["copy"]).follow().earlier_place(&saved), Some(LOG.to_owned()));
 }

@@ -91,6 +91,7 @@ fn a_finished_job_notices_that_its_topic_has_grown() {
     let mut changes = |at| task.source.changed(&read, WallTime(at), &mut task.port).unwrap();
     assert_eq!(changes(7), None);
     cluster.append("t", 1, ModelRecord::new("k", "b", 1));
-    assert_eq!(changes(7).as_deref(), Some("partition 1 of `t` has new records"));
-    assert_eq!(changes(i64::MAX), None, "the job itself ends where the topic did at its start");
+    assert_eq!(changes(7).as_deref(), Some("partition 1 of `t` has grown"));
+    assert!(changes(i64::MAX).is_some(), "the time does not matter");
+    assert!(task.source.ends_at_start());
 }
