@@ -103,7 +103,8 @@ fn explain(error: &Error) -> String {
              belongs to another cluster"
         }
         Error::InvalidMessage(_) => {
-            "the peer does not use TLS; start either both sides with --insecure, or neither"
+            "the peer does not use TLS; start either both sides with --insecure, or neither, and \
+             give both the same version of Gear"
         }
         Error::PeerIncompatible(_)
         | Error::AlertReceived(

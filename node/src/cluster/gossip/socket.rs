@@ -81,7 +81,7 @@ impl SealedSocket {
             target: "gear",
             "the node at {from} has another cluster key, so the two nodes ignore each other: give \
              all nodes of a cluster the same file with --cluster-key; on 127.0.0.1, start them as \
-             one user, and all or none of them with --insecure"
+             one user, with one version of Gear, and all or none of them with --insecure"
         );
         // If it does not arrive, the next warning repeats it.
         let _ = self.socket.send_to(&self.sealer.seal(&[]), from).await;
