@@ -22,8 +22,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a version is watched for failures. Nodes report once a second.
 const WATCH: Duration = Duration::from_secs(3);
-/// The same if it has failed meanwhile. A version recovers sooner from the loss of a node.
-const RECOVERY_MAX: Duration = Duration::from_secs(20);
 
 /// An app as it is to be.
 #[derive(Args, Debug)]
@@ -72,8 +70,8 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
     if out.json { show(Output::new(&mut std::io::sink(), false)) } else { show(out) }
 }
 
-/// Fails if the version is in a crash loop. Its first epoch may have had no record, and the masters
-/// return to no earlier version after it, because that one might not read the new state.
+/// Fails if the version is in a crash loop. Once it has committed records, the masters return to no
+/// earlier version, because that one might not read the new state.
 async fn watch(client: &Client, Submitted { app, name, .. }: &Submitted) -> CliResult {
     let began = Instant::now();
     let fails = |it: &AppSummary| {
@@ -81,7 +79,9 @@ async fn watch(client: &Client, Submitted { app, name, .. }: &Submitted) -> CliR
     };
     let is_decided = |all: &Vec<AppSummary>| {
         let version = all.iter().find(|it| it.app == *app).filter(|it| !it.state.has_ended());
-        version.is_none_or(|it| began.elapsed() >= if fails(it) { RECOVERY_MAX } else { WATCH })
+        version.is_none_or(|it| {
+            began.elapsed() >= if fails(it) { versions::RECOVERY_MAX } else { WATCH }
+        })
     };
     let all = apps::look_until(client, "/api/v1/apps", is_decided).await?;
     let Some(version) = all.iter().find(|it| it.app == *app) else { return Ok(()) };

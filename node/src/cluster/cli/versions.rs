@@ -28,6 +28,8 @@ const DIGITS: usize = 12;
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(30);
 /// How long a command waits for the first records of a version whose first epoch has had none.
 const RECORDS_WAIT: Duration = Duration::from_secs(3);
+/// How long a version is watched that has failed. It recovers sooner from the loss of a node.
+pub(super) const RECOVERY_MAX: Duration = Duration::from_secs(20);
 
 /// Another version of an app.
 #[derive(Args, Debug)]
@@ -307,7 +309,8 @@ pub(super) async fn first_epoch(
     let first_commit = OnceCell::new();
     let has_started = |it: &VersionInfo| {
         let waited = || first_commit.get_or_init(Instant::now).elapsed();
-        let is_proven = || it.worked && (!it.on_probation || waited() >= RECORDS_WAIT);
+        let patience = if it.reason.is_empty() { RECORDS_WAIT } else { RECOVERY_MAX };
+        let is_proven = || it.worked && (!it.on_probation || waited() >= patience);
         it.app == *app && (it.state.has_ended() || is_proven())
     };
     let versions = path(&app.to_string()) + "/versions";

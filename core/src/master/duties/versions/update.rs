@@ -23,7 +23,7 @@ use crate::master::state::{App, State, Submission};
 use crate::request::Level;
 use crate::scheduler::Answer;
 
-/// Most failures in a row of the processes of a new version that has not committed an epoch. One
+/// Most failures in a row of the processes of a new version that has not committed records. One
 /// more, and the last version that worked runs again.
 pub(crate) const UPDATE_FAILURES_MAX: u32 = 2;
 
@@ -162,7 +162,7 @@ pub(in crate::master::duties) fn most_failures(
         let is_replaceable = still_runs(app, view.state, change).is_some();
         return if is_replaceable { UPDATE_FAILURES_MAX } else { u32::MAX };
     }
-    if view.versions.is_on_trial(id, app, change) { UPDATE_FAILURES_MAX } else { RESTARTS_MAX }
+    view.versions.return_target(id, app, change).map_or(RESTARTS_MAX, |_| UPDATE_FAILURES_MAX)
 }
 
 /// Runs the last version that worked again, for each new version that fails with this change before
