@@ -314,7 +314,7 @@ case_upgrade() {
   sed -i s/orders:1/orders:0/ values.yaml
   upgrade
   flows
-  says ' 0\.1\.1\+' gear-node nodes
+  says '%  0\.1\.1' gear-node nodes
 
   rm -r node/deploy && mv present node/deploy
   sed -i 's/\(gear-node\|orders\):0/\1:1/' values.yaml
