@@ -30,7 +30,8 @@ fn versions_with_defects_are_refused_or_taken_back_and_each_record_counts_once()
     assert_eq!(cluster.app(first).outcome, None, "the first version runs on");
 
     let returned = update("record");
-    returned.refused(&["before its first epoch", "SIGABRT", "`words` continues as app"]);
+    // An epoch without records may commit before the first record comes.
+    returned.refused(&["has failed", "SIGABRT", "`words` continues as app"]);
 
     update("refusal").refused(&["refused most of the first records", "`words` continues as app"]);
     let quarantine = run("quarantine", &["--json"]).ok().out;

@@ -165,8 +165,8 @@ impl States {
                 return Err(format!(
                     "{operator}: state {name} was saved as {was}{saved}, and is now declared as \
                      {kind} {is}{}; declare it as it was, or keep the earlier type under another \
-                     name and convert it, as in `#[record(version = 2, was = OrderV1)]`, or start \
-                     with --fresh",
+                     name and convert it, as in `#[record(version = 2, was = OrderV1)]`, or give \
+                     the operator another name, and add the argument --drop-state",
                     with(fields)
                 ));
             };
