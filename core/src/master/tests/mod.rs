@@ -8,6 +8,7 @@ mod operations;
 mod outages;
 mod parts;
 mod places;
+mod probation;
 mod random;
 mod rebalancing;
 mod released;
