@@ -611,6 +611,7 @@ export type VersionInfo = {
   binary: string;
   committed: number;
   executors: number;
+  on_probation: boolean;
   reason: string;
   state: AppState;
   worked: boolean;
