@@ -7,7 +7,7 @@ use std::marker::PhantomData;
 
 use gear_connectors::formats::Decodable;
 use gear_connectors::internal::{Arrivals, leave_out};
-use gear_core::api::source::{Partition, SourceConnector, TimeOrder, begins_at};
+use gear_core::api::source::{EarlierPlace, Partition, SourceConnector, TimeOrder, begins_at};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::{EventTime, WallTime};
@@ -202,7 +202,7 @@ impl<T: Decodable> SourceConnector for ParquetSource<T> {
         }))
     }
 
-    fn earlier_place(&self, saved: &[Partition]) -> Option<String> {
+    fn earlier_place(&self, saved: &[Partition]) -> Option<EarlierPlace> {
         self.arrivals().earlier_place(saved)
     }
 

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use crate::api::operator::StateScope;
-use crate::api::source::Partition;
+use crate::api::source::{EarlierPlace, Partition};
 use crate::checkpoint::record::{EpochRecord, Identity, TaskKey};
 use crate::dag::graph::joined_tasks;
 use crate::dag::{Edge, Graph};
@@ -84,7 +84,7 @@ type ForgetFn = dyn Fn(&[u8]) -> Result<Vec<u8>, String> + Send + Sync;
 type ReconcileFn = dyn Fn(Vec<&mut Partition>) + Send + Sync;
 
 /// Says where a source has read before, as `SourceConnector::earlier_place` does.
-type EarlierPlaceFn = dyn Fn(&[Partition]) -> Option<String> + Send + Sync;
+type EarlierPlaceFn = dyn Fn(&[Partition]) -> Option<EarlierPlace> + Send + Sync;
 
 /// Knows for each sink what it continues of the output of another app, and of its own. Lets the
 /// partitions of each source know what the others have seen.

@@ -79,7 +79,7 @@ pub enum RecoveryError {
         uid: String,
         /// Its name in the saved state.
         earlier: String,
-        /// One of the partitions that both have.
+        /// A partition or a folder that both read.
         partition: String,
     },
     /// A source names none of the input that it has read.

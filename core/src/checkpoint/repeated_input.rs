@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::plan::AppPlan;
 use super::record::EpochRecord;
 use super::recovery::RecoveryError;
-use crate::api::source::{Partition, called, is_real_partition};
+use crate::api::source::{EarlierPlace, Partition, called, is_real_partition};
 use crate::flow::logic::source::as_given;
 
 /// Compares the sources of a plan with the positions in the epoch from which it continues.
@@ -26,25 +26,32 @@ pub(crate) fn check_input(record: &EpochRecord, plan: &AppPlan) -> Result<(), Re
             let mut names = saved.iter().map(|it| called(&it.name));
             names.find_map(|it| present.get(it).copied().filter(|it| is_real_partition(it)))
         };
+        let place_of = |saved: &[&Partition]| {
+            let given = |it: &&Partition| Partition {
+                name: called(&it.name).into(),
+                ..as_given((*it).clone())
+            };
+            let place = plan.heirs.earlier_places.get(&source.uid)?;
+            place(&Vec::from_iter(saved.iter().map(given)))
+        };
         let uid = source.uid.clone();
-        let Some(own) = saved.get(uid.as_str()) else {
-            let mut dropped = saved.iter().filter(|(uid, _)| is_dropped(uid));
-            match dropped.find_map(|(earlier, saved)| Some((*earlier, shared(saved)?))) {
-                Some((earlier, partition)) => {
-                    let (earlier, partition) = (earlier.into(), partition.into());
-                    return Err(RecoveryError::RenamedSource { uid, earlier, partition });
-                }
-                None => continue,
+        if let Some(own) = saved.get(uid.as_str()) {
+            if let (None, Some(EarlierPlace::Left(earlier))) = (shared(own), place_of(own)) {
+                return Err(RecoveryError::MovedInput { uid, earlier });
             }
-        };
-        let place = plan.heirs.earlier_places.get(&uid).filter(|_| shared(own).is_none());
-        let given = |it: &&Partition| Partition {
-            name: called(&it.name).into(),
-            ..as_given((*it).clone())
-        };
-        if let Some(earlier) = place.and_then(|place| place(&Vec::from_iter(own.iter().map(given))))
-        {
-            return Err(RecoveryError::MovedInput { uid, earlier });
+            continue;
+        }
+        for (earlier, saved) in saved.iter().filter(|(uid, _)| is_dropped(uid)) {
+            let partition = match (shared(saved), place_of(saved)) {
+                (Some(partition), _) => partition.into(),
+                (None, Some(EarlierPlace::Kept(folder))) => folder,
+                _ => continue,
+            };
+            return Err(RecoveryError::RenamedSource {
+                uid,
+                earlier: (*earlier).into(),
+                partition,
+            });
         }
     }
     Ok(())
@@ -69,7 +76,11 @@ mod tests {
         let mut plan = AppPlan { write_again, ..AppPlan::new(Identity::default(), 1) };
         for (uid, partition) in sources {
             let (uid, partitions) = (uid.to_string(), vec![partition.to_string()]);
-            let place = |saved: &[Partition]| saved.first().map(|it| it.name.clone());
+            let place = match *partition {
+                "the folder of a" => EarlierPlace::Kept,
+                _ => EarlierPlace::Left,
+            };
+            let place = move |saved: &[Partition]| saved.first().map(|it| place(it.name.clone()));
             plan.heirs.earlier_places.insert(uid.clone(), Arc::new(place));
             let source = ProcessorPlan { uid, partitions, source: true, ..Default::default() };
             plan.processors.push(source);
@@ -79,13 +90,13 @@ mod tests {
 
     #[test]
     fn input_is_not_read_again_under_another_name_or_path() {
-        assert!(matches!(
-            refusal(&[("new", "a")], false),
-            Some(RecoveryError::RenamedSource { .. })
-        ));
+        for input in ["a", "the folder of a"] {
+            let renamed = refusal(&[("new", input)], false);
+            assert!(matches!(renamed, Some(RecoveryError::RenamedSource { .. })), "{input}");
+            assert_eq!(refusal(&[("in", input)], false), None);
+        }
         assert!(matches!(refusal(&[("in", "b")], false), Some(RecoveryError::MovedInput { .. })));
         assert_eq!([refusal(&[("new", "a")], true), refusal(&[("in", "b")], true)], [None, None]);
-        assert_eq!(refusal(&[("in", "a")], false), None);
         assert_eq!(refusal(&[("new", "b")], false), None, "another source of other input");
         assert_eq!(refusal(&[("in", "a"), ("new", "a")], false), None, "a second reader");
     }

@@ -14,7 +14,9 @@ use crate::api::files::{FileInfo, Files};
 use crate::api::operator::StateScope;
 use crate::api::record::{Meta, Record};
 use crate::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTarget, SinkTask};
-use crate::api::source::{Advance, Partition, Source, SourceConnector, SourceContext};
+use crate::api::source::{
+    Advance, EarlierPlace, Partition, Source, SourceConnector, SourceContext,
+};
 use crate::dag::{self, Graph, GraphError, GraphWarning, Kind};
 use crate::dsl::builder::{DraftProcessor, JobBuilder, JobError, SharedBuilder};
 use crate::dsl::chain::FromSource;
@@ -546,7 +548,7 @@ pub trait SourceAdmin: Send + Sync {
     /// See [`SourceConnector::reconcile`].
     fn reconcile(&self, partitions: &mut [Partition]);
     #[doc(hidden)]
-    fn earlier_place(&self, _saved: &[Partition]) -> Option<String> {
+    fn earlier_place(&self, _saved: &[Partition]) -> Option<EarlierPlace> {
         None
     }
     /// See [`SourceConnector::distributed_files`].
@@ -637,7 +639,7 @@ impl<S: SourceConnector> SourceAdmin for S {
         SourceConnector::reconcile(self, partitions);
     }
 
-    fn earlier_place(&self, saved: &[Partition]) -> Option<String> {
+    fn earlier_place(&self, saved: &[Partition]) -> Option<EarlierPlace> {
         SourceConnector::earlier_place(self, saved)
     }
 

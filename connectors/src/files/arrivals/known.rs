@@ -9,17 +9,18 @@ use std::task::{Poll, ready};
 use gear_core::api::FileInfo;
 use gear_core::flow::state::SourceState;
 use gear_core::time::Time;
+use serde::{Deserialize, Serialize};
 
-use super::is_object;
+use super::{is_object, migrate};
 use crate::files::follow::discovery::GONE_FOR;
 use crate::files::follow::facts::of_path;
 use crate::fs::identity::earlier;
 use crate::random::mix;
 use crate::versioned;
 
-const TAG: u8 = b'A';
+pub(super) const TAG: u8 = b'A';
 const VERSION: u8 = 2;
-const WHAT: &str = "the list of the files that were read";
+pub(super) const WHAT: &str = "the list of the files that were read";
 /// The first bits of a hash choose its chunk, which is the unit of storage.
 const CHUNK_BITS: u32 = 10;
 const ENTRY_BYTES: usize = 12;
@@ -28,8 +29,25 @@ const INLINE_MAX: usize = 1_024;
 /// The version of what the release 137cd92b has found.
 const INHERITED: u32 = 0;
 
-/// The number of all known files, and the chunks that the state does not have.
-type StoredFiles = (usize, Vec<(u16, Vec<u8>)>);
+/// What a position says about the known files.
+#[derive(Serialize, Deserialize)]
+pub(super) struct StoredList {
+    /// The number of all known files.
+    pub(super) count: usize,
+    /// The chunks that the state does not have.
+    pub(super) chunks: Vec<(u16, Vec<u8>)>,
+    /// The folders in which the source has looked for files; empty if they are not known.
+    pub(super) folders: Vec<String>,
+}
+
+impl StoredList {
+    pub(super) fn decode(position: &[u8]) -> Result<Self, String> {
+        match position.get(1) {
+            Some(1) => migrate::from_v1(position),
+            _ => versioned::decode(TAG, VERSION, WHAT, position),
+        }
+    }
+}
 
 /// What a listing shows about a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +59,6 @@ pub(super) enum Listed {
 
 #[derive(Debug, Default)]
 pub(super) struct Known {
-    /// The folder in which the files were found; empty if that is not known.
-    pub(super) folder: String,
     versions: BTreeMap<u64, u32>,
     /// The chunks that the state does not have as they are.
     unsaved: BTreeSet<u16>,
@@ -70,11 +86,8 @@ impl Known {
     }
 
     pub(super) fn restore(position: &[u8]) -> Result<Self, String> {
-        let ((len, chunks), folder): (StoredFiles, _) = match position.get(1) {
-            Some(1) => (versioned::decode(TAG, 1, WHAT, position)?, String::new()),
-            _ => versioned::decode(TAG, VERSION, WHAT, position)?,
-        };
-        let mut known = Self { folder, ..Self::default() };
+        let StoredList { count: len, chunks, .. } = StoredList::decode(position)?;
+        let mut known = Self::default();
         for (chunk, bytes) in chunks {
             known.unsaved.insert(chunk);
             known.decode(&bytes);
@@ -83,15 +96,14 @@ impl Known {
         Ok(known)
     }
 
-    /// How many files are known, with those that are not loaded yet.
-    pub(super) fn count(&self) -> usize {
-        self.unloaded.map_or(self.versions.len(), |(_, len)| len)
-    }
-
-    /// The position of a source that looks for its files in this folder.
-    pub(super) fn position(&self, folder: &str) -> Vec<u8> {
-        let chunks: Vec<_> = self.unsaved.iter().map(|it| (*it, self.encode(*it))).collect();
-        versioned::encode(TAG, VERSION, &(self.count(), chunks, folder)).expect("it is plain data")
+    /// The position of a source that looks for its files in these folders.
+    pub(super) fn position(&self, folders: &[String]) -> Vec<u8> {
+        let list = StoredList {
+            count: self.unloaded.map_or(self.versions.len(), |(_, len)| len),
+            chunks: self.unsaved.iter().map(|it| (*it, self.encode(*it))).collect(),
+            folders: folders.to_vec(),
+        };
+        versioned::encode(TAG, VERSION, &list).expect("it is plain data")
     }
 
     /// Loads and saves what is due. It is pending while the task fetches a part of the state.

@@ -5,6 +5,7 @@
 //! between two listings, also if files arrive faster than they are read.
 
 mod known;
+mod migrate;
 #[cfg(test)]
 mod tests;
 
@@ -12,7 +13,9 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use gear_core::api::source::{ARRIVALS, ConnectorFigure, Partition, SourceContext, begins_at};
+use gear_core::api::source::{
+    ARRIVALS, ConnectorFigure, EarlierPlace, Partition, SourceContext, begins_at,
+};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
 use gear_core::flow::state::SourceState;
@@ -26,7 +29,7 @@ use super::text::error::is_missing;
 use super::text::warnings::Warnings;
 use crate::fs::capabilities;
 use crate::fs::objects::AZURE;
-use known::{Known, Listed};
+use known::{Known, Listed, StoredList};
 
 /// The time until a file that cannot be read is tried again. It doubles with each try.
 const RETRY_MIN: Duration = Duration::from_secs(10);
@@ -49,14 +52,15 @@ pub(crate) fn is_object(path: &str) -> bool {
     !capabilities(path).renames
 }
 
-fn common_folder(patterns: &[String]) -> String {
+/// The deepest folder that has all files which a pattern stands for.
+fn folder_of(pattern: &str) -> String {
     let is_fixed = |part: &&str| !part.contains(['*', '?', '[']) && *part != ".";
-    let folders =
-        patterns.iter().map(|it| Vec::from_iter(plain(it).split('/').take_while(is_fixed)));
-    let common = folders.reduce(|one, other| {
-        one.into_iter().zip(other).map_while(|(one, other)| (one == other).then_some(one)).collect()
-    });
-    common.unwrap_or_default().join("/")
+    Vec::from_iter(plain(pattern).split('/').take_while(is_fixed)).join("/")
+}
+
+/// True if one of the folders is `folder`, lies in it, or contains it.
+fn overlaps(folder: &str, folders: &[String]) -> bool {
+    folders.iter().any(|it| Path::new(it).starts_with(folder) || Path::new(folder).starts_with(it))
 }
 
 /// A file that could not be read.
@@ -73,8 +77,8 @@ struct Unreadable {
 #[derive(Debug, Default)]
 pub struct Arrivals {
     patterns: Vec<String>,
-    /// The deepest folder that has all which the patterns stand for.
-    folder: String,
+    /// The folder of each pattern.
+    folders: Vec<String>,
     is_whole: Option<IsWhole>,
     /// `None` unless this task finds the new files.
     known: Option<Known>,
@@ -100,7 +104,8 @@ impl Arrivals {
     /// Without `is_whole`, each file is read as soon as it is listed.
     #[must_use]
     pub fn new(patterns: Vec<String>, is_whole: Option<IsWhole>) -> Self {
-        Self { folder: common_folder(&patterns), patterns, is_whole, ..Self::default() }
+        let folders = patterns.iter().map(|it| folder_of(it)).collect();
+        Self { folders, patterns, is_whole, ..Self::default() }
     }
 
     /// With `true`, a file that gets other content only causes a warning.
@@ -134,17 +139,20 @@ impl Arrivals {
         self.ignores_replaced = true;
         let new = self.admit(&found, &mut known, Time::ZERO, files).unwrap_or_default();
         let new = new.into_iter().map(|it| it.name);
-        Ok([begins_at(ARRIVALS, &known.position(&self.folder))].into_iter().chain(new).collect())
+        Ok([begins_at(ARRIVALS, &known.position(&self.folders))].into_iter().chain(new).collect())
     }
 
-    /// For `SourceConnector::earlier_place`: files are known by their paths, so a copy of them in
-    /// another folder would be read again.
+    /// For `SourceConnector::earlier_place`. Files are known by their paths, so if a new folder
+    /// takes the place of an old one, copies of the old files would be read again.
     #[must_use]
-    pub fn earlier_place(&self, saved: &[Partition]) -> Option<String> {
+    pub fn earlier_place(&self, saved: &[Partition]) -> Option<EarlierPlace> {
         let position = saved.iter().find(|it| it.name == ARRIVALS)?.position.as_deref()?;
-        let known = Known::restore(position).ok().filter(|it| it.count() > 0)?;
-        let (before, now) = (Path::new(&known.folder), Path::new(&self.folder));
-        (!before.starts_with(now) && !now.starts_with(before)).then_some(known.folder)
+        let before = StoredList::decode(position).ok().filter(|it| it.count > 0)?.folders;
+        let has_new = self.folders.iter().any(|it| !overlaps(it, &before));
+        let (kept, left): (Vec<_>, Vec<_>) =
+            before.into_iter().partition(|it| overlaps(it, &self.folders));
+        let left = left.into_iter().next().filter(|_| has_new).map(EarlierPlace::Left);
+        left.or_else(|| kept.into_iter().next().map(EarlierPlace::Kept))
     }
 
     /// Takes note of a partition with which the task starts.
@@ -350,7 +358,7 @@ impl Arrivals {
     /// Completes the positions of the reader.
     pub fn save(&self, positions: &mut Vec<Partition>) {
         if let Some(own) = positions.iter_mut().find(|it| it.name == ARRIVALS) {
-            own.position = self.known.as_ref().map(|known| known.position(&self.folder));
+            own.position = self.known.as_ref().map(|known| known.position(&self.folders));
         }
         positions
             .extend(self.unreadable.values().filter_map(|it| Some(it.next.as_ref()?.1.clone())));

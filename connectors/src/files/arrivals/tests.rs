@@ -1,5 +1,6 @@
 //! Each object is read once, whenever it comes and whatever is wrong with the others.
 
+use gear_core::api::source::EarlierPlace::{Kept, Left};
 use gear_core::api::source::{ReadOrder, Source as _, SourceConnector as _};
 
 use super::*;
@@ -250,7 +251,10 @@ fn objects_that_were_read_cost_neither_requests_nor_bytes_of_a_position() {
     (0..3).for_each(|_| _ = reader.advance(&mut cx(bucket)).unwrap());
     assert!(reader.is_caught_up());
     let positions = saved(&reader);
-    assert_eq!(positions[0].position.as_deref(), Some(&b"A\x02\xa0\x8d\x06\0\x09s3://b/in"[..]));
+    assert_eq!(
+        positions[0].position.as_deref(),
+        Some(&b"A\x02\xa0\x8d\x06\0\x01\x09s3://b/in"[..])
+    );
     let mut without_state = followed().source();
     without_state.open(&positions, &mut cx(bucket)).unwrap();
     assert!(without_state.advance(&mut cx(bucket)).unwrap_err().contains("is damaged"));
@@ -266,10 +270,21 @@ fn a_source_knows_whether_it_still_follows_the_objects_that_it_has_read() {
     bucket.put("a", "1");
     bucket.expect("1", &[]);
     for moved in ["s3://copy/in", "s3://b/in-copy/*", "gs://b/in"] {
-        assert_eq!(earlier(&[moved], &bucket).as_deref(), Some("s3://b/in"), "{moved}");
+        assert_eq!(earlier(&[moved], &bucket), Some(Left("s3://b/in".into())), "{moved}");
     }
     for same in [&["s3://b/in/"][..], &["s3://b/in/*.json"], &["s3://b"], &["s3://c", "s3://b/in"]]
     {
-        assert_eq!(earlier(same, &bucket), None, "{same:?}");
+        assert_eq!(earlier(same, &bucket), Some(Kept("s3://b/in".into())), "{same:?}");
     }
+}
+
+#[test]
+fn one_of_two_buckets_may_be_dropped_but_not_replaced() {
+    let folders = ["s3://a/in", "s3://b/in"].map(String::from);
+    let position = Some(Known::inherited([7].into_iter()).position(&folders));
+    let saved = [Partition { position, ..Partition::new(ARRIVALS) }];
+    let earlier =
+        |patterns: &[&str]| source(patterns.iter().copied()).follow().earlier_place(&saved);
+    assert_eq!(earlier(&["s3://a/in", "s3://copy/in"]), Some(Left("s3://b/in".into())));
+    assert_eq!(earlier(&["s3://a/in"]), Some(Kept("s3://a/in".into())));
 }

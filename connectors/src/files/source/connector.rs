@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 
-use gear_core::api::source::{SourceConnector, TimeOrder};
+use gear_core::api::source::{EarlierPlace, SourceConnector, TimeOrder};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::message::Partition;
@@ -601,13 +601,13 @@ impl<L: Line + ?Sized, F: Faults> SourceConnector for FilesSource<L, F> {
         reconcile(partitions);
     }
 
-    fn earlier_place(&self, saved: &[Partition]) -> Option<String> {
+    fn earlier_place(&self, saved: &[Partition]) -> Option<EarlierPlace> {
         let paths = saved.iter().filter_map(|it| Some(partition::parse(&it.name)?.0));
         // Objects are forgotten when they are read, and HDFS has patterns of its own.
         let logs: Vec<&str> = paths.filter(|path| capabilities(path).keeps_identity).collect();
         let patterns = Patterns::new(&self.patterns);
         let is_named = logs.iter().any(|path| patterns.stand_for(path));
-        let log = logs.first().filter(|_| !is_named).map(|path| (*path).to_owned());
+        let log = logs.first().filter(|_| !is_named).map(|it| EarlierPlace::Left((*it).into()));
         log.or_else(|| self.arrivals().earlier_place(saved))
     }
 

@@ -7,8 +7,8 @@ use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
 use gear_core::api::source::{
-    Advance, ConnectorFigure, Probed, ReadOrder, Samples, Source, SourceConnector, SourceContext,
-    TimeOrder,
+    Advance, ConnectorFigure, EarlierPlace, Probed, ReadOrder, Samples, Source, SourceConnector,
+    SourceContext, TimeOrder,
 };
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
@@ -163,7 +163,7 @@ impl<T: Decodable, F: RecordFormat> SourceConnector for RecordsSource<T, F> {
         fn added(&self, read: &[Partition], finished: WallTime, files: &mut dyn Files)
             -> Result<Vec<String>, IoError>;
         fn reconcile(&self, partitions: &mut [Partition]);
-        fn earlier_place(&self, saved: &[Partition]) -> Option<String>;
+        fn earlier_place(&self, saved: &[Partition]) -> Option<EarlierPlace>;
         fn distributed_files(&self, files: &mut dyn Files) -> Vec<FileInfo>;
         fn total_bytes(&self, files: &mut dyn Files) -> Option<u64>;
     }

@@ -186,10 +186,10 @@ pub trait SourceConnector: Send + Sync + 'static {
         let _ = partitions;
     }
 
-    /// Where the input of these saved partitions is, if the source now names none of it. Its
-    /// present input may then be a copy, which it would read again.
+    /// Where the input of these saved partitions is, and whether the source still reads there.
+    /// `None` if they have read nothing, or if the source cannot tell.
     #[doc(hidden)]
-    fn earlier_place(&self, _saved: &[Partition]) -> Option<String> {
+    fn earlier_place(&self, _saved: &[Partition]) -> Option<EarlierPlace> {
         None
     }
 
@@ -205,6 +205,16 @@ pub trait SourceConnector: Send + Sync + 'static {
         let _ = files;
         None
     }
+}
+
+/// A file or folder from which a source has read in an earlier run.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EarlierPlace {
+    /// The source still names it.
+    Kept(String),
+    /// The source names other input in its place, which may be a copy.
+    Left(String),
 }
 
 /// A named part of a source, read by one task at a time.

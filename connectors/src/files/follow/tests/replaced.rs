@@ -1,6 +1,6 @@
 //! Another file takes the name of a log, or the source gets another path.
 
-use gear_core::api::source::{Partition, Source as _, SourceConnector as _};
+use gear_core::api::source::{EarlierPlace, Partition, Source as _, SourceConnector as _};
 
 use super::rotation::{LOG, lines, more, start};
 use crate::files::source;
@@ -87,5 +87,8 @@ fn a_short_log_with_the_header_of_the_one_before_is_new() {
 fn a_source_knows_whether_it_still_names_the_logs_that_it_has_read() {
     let saved = [Partition::new("logs/app.log#0-")];
     assert_eq!(source(["logs"]).follow().earlier_place(&saved), None);
-    assert_eq!(source(["copy"]).follow().earlier_place(&saved), Some(LOG.to_owned()));
+    assert_eq!(
+        source(["copy"]).follow().earlier_place(&saved),
+        Some(EarlierPlace::Left(LOG.into()))
+    );
 }

@@ -1,0 +1,10 @@
+//! Reads the older version of the list of known files.
+
+use super::known::{StoredList, TAG, WHAT};
+use crate::versioned;
+
+/// Version 1 has no folders.
+pub(super) fn from_v1(position: &[u8]) -> Result<StoredList, String> {
+    let (count, chunks) = versioned::decode(TAG, 1, WHAT, position)?;
+    Ok(StoredList { count, chunks, folders: Vec::new() })
+}
