@@ -41,6 +41,14 @@ impl History {
         open.is_some_and(|it| it.tasks.values().any(|task| !task.pending.is_empty()))
     }
 
+    /// True if the job has read all its input, and nothing is left to do: no output waits, and no
+    /// record can be replayed.
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        let is_complete = |it: &EpochRecord| it.finished && it.aside == Default::default();
+        self.epochs.last().is_some_and(|(_, it)| is_complete(it)) && !self.has_waiting_output()
+    }
+
     /// True if the records of this object are in the quarantine as of the last epoch.
     #[must_use]
     pub fn is_quarantined(&self, object: &str) -> bool {

@@ -66,7 +66,7 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
         }
         end.map_or(Ok(()), |end| apps::show_end(&end, &mut out))
     };
-    // A program reads one value.
+    // With `--json`, print only the first result: scripts expect one JSON value.
     if out.json { show(Output::new(&mut std::io::sink(), false)) } else { show(out) }
 }
 
@@ -133,7 +133,8 @@ fn describe(applied: &Applied, is_dry_run: bool) -> Lines {
         ApplyAction::Update => "updated",
         ApplyAction::Scale => "scaled",
         ApplyAction::Nothing | ApplyAction::Wait => {
-            return Lines::from(format!("`{name}` is unchanged: app {app} is as declared"));
+            let unchanged = format!("`{name}` is unchanged: app {app} is as declared");
+            return Lines::from(unchanged) + &Lines::message(note);
         }
     };
     let mut text = Lines::from(match is_dry_run {

@@ -72,13 +72,29 @@ pub(crate) async fn resume(
         let what = "an app starts from a savepoint or continues another app, but not both";
         return Err(Problem::new(Code::BadRequest, what));
     }
-    let before = ended(&api, &app).await;
+    let before = continued(&api, &app).await;
     if before.is_err() && api.find_submitted(id).await.is_some() {
         // This request is repeated, and the app that it has started may have the name by now. The
         // masters answer it as before.
         return start(&api, id, request, StateFolder::ByNumber).await.map(created);
     }
     start(&api, id, request, StateFolder::Of(Box::new(before?))).await.map(created)
+}
+
+/// As [`ended`], for a user who asks to continue the app. The commit log says whether the job has
+/// finished also after the masters have forgotten the app.
+pub(crate) async fn continued(api: &Api, name: &str) -> Result<AppSpec, Problem> {
+    let spec = ended(api, name).await?;
+    // If the store does not answer, the app waits for it.
+    if !api.commit_log(&spec.state).await.is_ok_and(|log| log.is_finished()) {
+        return Ok(spec);
+    }
+    let what = format!(
+        "the job in `{}` has finished, so an app that continues it would read nothing, not even \
+         new input: `gear-node submit` runs the job from the beginning",
+        spec.state
+    );
+    Err(Problem::new(Code::Refused, what))
 }
 
 /// The spec of an app that has ended, as far as it is known: at least its state folder.
@@ -432,6 +448,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_app_that_has_finished_is_not_continued_after_the_masters_have_forgotten_it() {
+        let double = Arc::new(Double::new(1));
+        let api = api(&double, Access::everybody(), None);
+        for (finished, expected) in [(false, Ok(())), (true, Err(Code::Refused))] {
+            let record = EpochRecord { epoch: Epoch(9), finished, ..EpochRecord::default() };
+            double.write_record(AppId(7), &Record::Epoch(record));
+            assert_eq!(continued(&api, "7").await.map(drop).map_err(|it| it.code), expected);
+        }
+    }
+
+    #[tokio::test]
     async fn a_repeated_request_finds_the_app_that_has_the_name_by_now() {
         let double = Arc::new(Double::new(1));
         let api = api(&double, Access::everybody(), None);
@@ -468,8 +495,11 @@ mod tests {
         let ask = async |arguments: &[String]| {
             job_of(arguments);
             let request = SubmitRequest { arguments: arguments.into(), ..request.clone() };
-            let seen = preview(&api, request, StateFolder::ByNumber).await;
-            seen.is_err_and(|it| it.detail.contains("would get each record twice"))
+            let Err(problem) = preview(&api, request, StateFolder::ByNumber).await else {
+                return false;
+            };
+            assert!(problem.detail.contains("would get each record twice"), "{problem}");
+            true
         };
         let run = |job| {
             double.apps.lock().expect("not poisoned")[0].spec.targets = [target(job)].into();

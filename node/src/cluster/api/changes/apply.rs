@@ -19,7 +19,7 @@ use crate::cluster::api::http::extract::{Forwarded, Json as Body};
 use crate::cluster::api::nodes::incidents::Replaced;
 use crate::cluster::api::{Api, precedence};
 use crate::cluster::types::errors::{Code, Problem};
-use crate::cluster::types::{Applied, ApplyAction, ApplyRequest, SubmitRequest};
+use crate::cluster::types::{Applied, ApplyAction, ApplyRequest, SubmitRequest, Submitted};
 
 /// Makes an app what the request declares, by its name. It is harmless to repeat the request. What
 /// is left out gets its default, but the parallelism, the executors and their memory stay.
@@ -75,7 +75,7 @@ async fn find(api: &Api, name: &str) -> Result<(Option<AppStatus>, Vec<AppStatus
 async fn start(api: &Api, request: &ApplyRequest, applied: Applied) -> Result<Applied, Problem> {
     let ApplyRequest { app, continues, dry_run } = request;
     let state = match continues {
-        Some(before) => StateFolder::Of(Box::new(submit::ended(api, before).await?)),
+        Some(before) => StateFolder::Of(Box::new(submit::continued(api, before).await?)),
         None => declared_state(api, &applied.app.name, app.from.as_deref()).await?,
     };
     let (action, from) = match state {
@@ -112,7 +112,13 @@ async fn replace(
     let (kind, asked, differences) =
         match Reconciliation::of(&app, all, declared.version(&app.spec), graphs) {
             Reconciliation::Change(kind, asked, differences) => (kind, asked, differences),
-            Reconciliation::Nothing => return Ok(applied),
+            Reconciliation::Nothing if app.outcome.is_none() => return Ok(applied),
+            Reconciliation::Nothing => {
+                let note = "it has finished, and reads no input that has come since: `gear-node \
+                            submit` runs the job from the beginning";
+                let app = Submitted { note: note.into(), ..applied.app };
+                return Ok(Applied { app, ..applied });
+            }
             _ => return Ok(Applied { action: ApplyAction::Wait, ..applied }),
         };
     let action = match kind {
