@@ -31,7 +31,9 @@ fn versions_with_defects_are_refused_or_taken_back_and_each_record_counts_once()
 
     let returned = update("record");
     // An epoch without records may commit before the first record comes.
-    returned.refused(&["has failed", "SIGABRT", "`words` continues as app"]);
+    let returned = returned.refused(&["SIGABRT", "`words` continues as app"]);
+    let failures = ["has failed before its first epoch", "has failed at its first records"];
+    assert!(failures.iter().any(|it| returned.err.contains(it)), "{returned:?}");
 
     update("refusal").refused(&["refused most of the first records", "`words` continues as app"]);
     let quarantine = run("quarantine", &["--json"]).ok().out;

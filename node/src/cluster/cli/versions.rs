@@ -330,6 +330,9 @@ pub(super) async fn first_epoch(
         with_hint(error, &hint)
     })?;
     let version = all.iter().find(|it| it.app == *app).expect("it was just seen");
+    if let Some(doubt) = doubt(name, version).filter(|_| may_refuse_more) {
+        return Err(CliError::Failed(doubt));
+    }
     if version.worked && version.state != AppState::Failed || version.state == AppState::Finished {
         let mut refused = String::new();
         if may_refuse_more {
@@ -342,6 +345,18 @@ pub(super) async fn first_epoch(
         return Ok((version.clone(), success(name, version) + &refused));
     }
     Err(CliError::Failed(failure(name, version, &all)))
+}
+
+/// Why a version that runs does not count as a success: it is in trouble, and has not shown with
+/// any record that it works.
+fn doubt(name: &str, version: &VersionInfo) -> Option<String> {
+    let VersionInfo { app, reason, on_probation, state, .. } = version;
+    (*on_probation && !state.has_ended() && !reason.is_empty()).then(|| {
+        format!(
+            "app {app} has accepted no records, and is in trouble: {reason}; `{name}` runs on with \
+             this version, and `gear-node rollback {app}` returns to the one before"
+        )
+    })
 }
 
 /// Says how a new version has started. The old one may have read the rest of the input before.
@@ -487,6 +502,15 @@ mod tests {
         assert!(nothing_runs.contains("`gear-node rollback 3`"), "{nothing_runs}");
         let never = failure("words", &failed, &[version(2, AppState::Failed, ""), failed.clone()]);
         assert!(!never.contains("rollback"), "no version has worked: {never}");
+    }
+
+    #[test]
+    fn a_version_in_trouble_is_a_success_only_after_it_has_accepted_records() {
+        let of = |on_probation, reason| {
+            doubt("words", &VersionInfo { on_probation, ..version(3, AppState::Running, reason) })
+        };
+        assert_eq!([of(true, ""), of(false, "no answer")], [None, None]);
+        assert!(of(true, "no answer").is_some_and(|it| it.contains("`gear-node rollback 3`")));
     }
 
     #[test]
