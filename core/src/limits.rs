@@ -349,6 +349,9 @@ pub(crate) const PULSE_SILENCE: Duration = Duration::from_millis(400);
 /// server, and a replacement would have to make it again. A call that never returns is rare, and
 /// the log of the executor names its operator.
 pub const BUSY_MAX: Duration = Duration::from_secs(300);
+/// A new version fails if a call takes this long before the version has accepted records. It is
+/// less than [`BUSY_MAX`], because the loss of an executor does not fail a version.
+pub(crate) const HANGS_AFTER: Duration = Duration::from_secs(240);
 /// A read of a local file that takes longer hardly ever returns, because the disk or the mount is
 /// dead. The watchdog then no longer says that the executor is busy: another node may read the
 /// file.

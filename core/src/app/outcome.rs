@@ -164,6 +164,16 @@ pub enum Failure {
         /// Why it cannot read one of them.
         reason: String,
     },
+    /// A call of a new version has not returned, and the version has not accepted any records.
+    #[error(
+        "this version hangs at its first records: a call of the job has held {executor} up for \
+         more than {} s, and its log names the operator. Correct the job",
+        crate::limits::HANGS_AFTER.as_secs()
+    )]
+    HangsOnProbation {
+        /// The executor of the call.
+        executor: ExecutorId,
+    },
     /// The input has ended, and the quarantine has records that the job has refused.
     #[error(
         "the job has written all its output, but its results lack records that it has refused, \

@@ -2,17 +2,19 @@
 //!
 //! Until then it is on *probation*: if it fails, the masters return to the version before. And it
 //! fails in place of the commit of an epoch in which it has refused most records, so the version
-//! before gets these records. It also fails if its service answers none of its first requests, or
-//! if a source can read none of its new files.
+//! before gets these records. It also fails if it hangs, if its service answers none of its first
+//! requests, or if a source can read none of its new files.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use super::master::AppMaster;
 use super::outcome::Failure;
 use crate::checkpoint::coordinator::CollectedEpoch;
+use crate::effect::Effect;
 use crate::fault::Faults;
-use crate::id::{ProcessorId, TaskId};
+use crate::id::{ExecutorId, ProcessorId, TaskId};
 use crate::message::RecentQuarantine;
 use crate::request::FirstAnswer;
 
@@ -74,6 +76,14 @@ impl<F: Faults> AppMaster<F> {
     pub(super) fn is_untried_version(&self) -> bool {
         let Probation { is_new_version, has_passed, .. } = self.probation;
         is_new_version && !has_passed && self.has_inherited_last_epoch()
+    }
+
+    /// A call of the job has held an executor up for minutes. An app that has worked tries again
+    /// with another executor, but a new version fails, so that the version before returns.
+    pub(crate) fn judge_hanging(&mut self, executor: ExecutorId, out: &mut Vec<Effect>) {
+        if self.outcome().is_none() && (self.is_untried_version() || self.is_on_probation()) {
+            self.fail(Failure::HangsOnProbation { executor }, out);
+        }
     }
 
     /// Takes the counts of a task's snapshot.

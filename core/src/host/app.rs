@@ -600,6 +600,9 @@ impl<F: Faults> Process for AppProcess<F> {
                 self.control.handle_timeout(now, &mut self.sockets, out);
                 self.links.handle_timeout(now, &mut self.sockets, out);
                 self.give_up_late(now, out);
+                if let Some(executor) = self.links.hanging_executor() {
+                    self.app_master.judge_hanging(executor, &mut self.effects);
+                }
                 if self.app_master.next_timeout().is_some_and(|(at, _)| at <= now) {
                     self.tell_app_master(now, Input::Timeout);
                 }

@@ -15,7 +15,7 @@ use crate::collect::CollectMap;
 use crate::control::health::AwaitedResource;
 use crate::control::{Address, Complaint, ControlMessage, Peer, Role};
 use crate::id::{AppId, ConnectionId, ExecutorId};
-use crate::limits::{BUSY_MAX, GRACE, HEARTBEAT_INTERVAL, TRANSMIT_BYTES};
+use crate::limits::{BUSY_MAX, GRACE, HANGS_AFTER, HEARTBEAT_INTERVAL, TRANSMIT_BYTES};
 use crate::link::handshake::{ConnectionPurpose, Hello, Refusal};
 use crate::link::{Link, LinkConfig, LinkEvent, LostReason};
 use crate::message::Message;
@@ -33,6 +33,8 @@ struct PeerLink<F: Faults> {
     bytes_out: u64,
     /// True if the user knows that the peer is busy.
     told: bool,
+    /// True while a call of the job has held the peer up for [`HANGS_AFTER`].
+    hangs: bool,
     wait: PeerWait,
     /// The grace time from the moment when the link is first up; none after that, and for a link
     /// between executors.
@@ -187,6 +189,7 @@ impl<F: Faults> PeerLinks<F> {
             bytes_in: 0,
             bytes_out: 0,
             told: false,
+            hangs: false,
             wait: PeerWait::new(now),
             grace,
             judges: false,
@@ -243,6 +246,7 @@ impl<F: Faults> PeerLinks<F> {
         let Some(linked) = self.links.get_mut(&peer) else { return };
         linked.link.busy(now);
         linked.wait.excuse_pause(now, HEARTBEAT_INTERVAL);
+        linked.hangs = u128::from(*millis) >= HANGS_AFTER.as_millis();
         if !linked.told && u128::from(*millis) >= GRACE.as_millis() {
             linked.told = true;
             let text = format!(
@@ -253,6 +257,14 @@ impl<F: Faults> PeerLinks<F> {
             );
             out.push(ProcessEffect::Notice(Notice { level: Level::Warning, text }));
         }
+    }
+
+    /// An executor that a call of the job has held up for [`HANGS_AFTER`].
+    pub(crate) fn hanging_executor(&self) -> Option<ExecutorId> {
+        self.links.iter().find_map(|(peer, linked)| match peer {
+            Peer::Executor(_, executor) if linked.hangs => Some(*executor),
+            _ => None,
+        })
     }
 
     /// The peer expects receipts for what it sends.
@@ -363,7 +375,7 @@ impl<F: Faults> PeerLinks<F> {
         };
         let Some(linked) = self.links.get_mut(&peer) else { return };
         linked.bytes_in += bytes.len() as u64;
-        linked.told = false;
+        (linked.told, linked.hangs) = (false, false);
         if let Err(error) = linked.link.received(now, bytes) {
             let text = format!("the connection with {peer} is closed: {error}");
             out.push(ProcessEffect::Notice(Notice { level: Level::Warning, text }));

@@ -332,7 +332,7 @@ impl Plan {
         u64::from(shortest).max(partitions / REPORTED_PER_MS)
     }
 
-    /// An error of Kafka, as one of the topics of this source.
+    /// Turns an error of Kafka into an [`IoError`] whose path names the topics of this source.
     fn io_error(&self, error: &KafkaError) -> IoError {
         let kind = match error {
             KafkaError::UnknownTopic { .. } => IoErrorKind::NotFound,

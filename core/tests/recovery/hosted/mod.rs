@@ -438,6 +438,28 @@ fn a_new_version_reads_most_of_its_state_before_the_old_one_stops() {
     assert!(again.is_empty(), "its tasks go on with what was read: {again:?}");
 }
 
+#[test]
+fn a_new_version_that_hangs_at_its_first_records_is_taken_back() {
+    let mut machine = Machine::new(2, NUMBERS);
+    let old = submit(&mut machine, spec());
+    runs_since(&mut machine, old, 3);
+    let new = update(&mut machine, old, false);
+    app_master(&mut machine, new);
+    while figures(&mut machine, new).stage != Stage::Running {
+        machine.run(Duration::from_millis(5));
+    }
+    let (process, id) = executor(&machine);
+    assert_eq!(process.app, new);
+    machine.hold(id, 2 * BUSY_MAX, Some(TaskId { processor: ProcessorId(0), index: 0 }));
+    (0..BUSY_MAX.as_secs()).for_each(|_| machine.run(Duration::from_secs(1)));
+    let outcome = status(&mut machine, new).outcome;
+    let hangs = matches!(&outcome, Some(AppOutcome::Failed { reason }) if reason.contains("hangs"));
+    assert!(hangs, "{outcome:?}");
+    finish(&mut machine, new.next());
+    assert_eq!(status(&mut machine, new.next()).spec.binary, spec().binary);
+    assert_eq!(visible(&machine.files), expected(NUMBERS), "each exactly once");
+}
+
 /// Waits until a version that has replaced a part has committed an epoch, and its own executor
 /// reports as well as those of the version before.
 fn goes_on(machine: &mut Machine, app: AppId) -> AppFigures {

@@ -8,20 +8,16 @@ use super::apps::{self, may_pass};
 use super::lines::Lines;
 use super::output::Output;
 use super::submit::{self, Submit, with_path};
+use super::watch::Proof;
 use super::{CliError, CliResult, versions};
 use crate::cluster::client::Client;
-use crate::cluster::types::{
-    AppState, AppSummary, Applied, ApplyAction, ApplyRequest, HaltCause, Submitted,
-};
+use crate::cluster::types::{Applied, ApplyAction, ApplyRequest, Submitted};
 
 /// How long the command waits for a leader, and for another change of the app. Such a change reads
 /// the state for at most 40 seconds, and then gives the old version 30 seconds to end.
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Time between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-
-/// How long a version is watched for failures. Nodes report once a second.
-const WATCH: Duration = Duration::from_secs(3);
 
 /// An app as it is to be.
 #[derive(Args, Debug)]
@@ -54,8 +50,8 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
     // Also if nothing was done: another command may just have started this version.
     let is_new = applied.action != ApplyAction::Nothing;
     let may_refuse_more = is_new && applied.action != ApplyAction::Scale;
-    let (_, started) = versions::first_epoch(client, &applied.app, may_refuse_more).await?;
-    watch(client, &applied.app).await?;
+    let (_, started) =
+        versions::first_epoch(client, &applied.app, Proof::Steady, may_refuse_more).await?;
     let end = match what.app.wait {
         true => Some(submit::ended(client, applied.app.app).await?),
         false => None,
@@ -68,37 +64,6 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
     };
     // With `--json`, print only the first result: scripts expect one JSON value.
     if out.json { show(Output::new(&mut std::io::sink(), false)) } else { show(out) }
-}
-
-/// Fails if the version is in a crash loop. Once it has committed records, the masters return to no
-/// earlier version, because that one might not read the new state.
-async fn watch(client: &Client, Submitted { app, name, .. }: &Submitted) -> CliResult {
-    let began = Instant::now();
-    let fails = |it: &AppSummary| {
-        it.state == AppState::Failed || it.halt.is_some_and(|it| it.cause == HaltCause::Failure)
-    };
-    let is_decided = |all: &Vec<AppSummary>| {
-        let version = all.iter().find(|it| it.app == *app).filter(|it| !it.state.has_ended());
-        version.is_none_or(|it| {
-            began.elapsed() >= if fails(it) { versions::RECOVERY_MAX } else { WATCH }
-        })
-    };
-    let all = apps::look_until(client, "/api/v1/apps", is_decided).await?;
-    let Some(version) = all.iter().find(|it| it.app == *app) else { return Ok(()) };
-    if !fails(version) {
-        // The cause is usually a server of the job, and must not keep a pipeline from other apps.
-        if let Some(halt) = version.halt.filter(|it| it.is_stall()) {
-            let reason = if version.reason.is_empty() { "" } else { "; " };
-            let stall = format!("`{name}` is stalled: {halt}{reason}{}", version.reason);
-            crate::runtime::print::tell(format_args!("gear-node: {stall}"));
-        }
-        return Ok(());
-    }
-    Err(CliError::Failed(format!(
-        "app {app} has committed an epoch, but keeps failing since: {}; apply a corrected version \
-         of `{name}`, or the one before",
-        version.reason
-    )))
 }
 
 /// Sends the declaration until the cluster has decided about it.

@@ -23,6 +23,7 @@ mod tests;
 mod token;
 mod top;
 mod versions;
+mod watch;
 
 use std::io::Write;
 use std::pin::Pin;

@@ -1,6 +1,6 @@
 //! Commands for the versions of an app.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,6 +12,7 @@ use super::apps::{AppName, dated, look_until, may_pass, past, path};
 use super::autoscaling::{self, Executors};
 use super::lines::Lines;
 use super::output::{Output, bytes, count, staleness, table};
+use super::watch::{Proof, watch};
 use super::{CliError, CliResult, savepoints, submit};
 use crate::cluster::api::SAVEPOINT_TIME_MAX;
 use crate::cluster::client::{Client, ClientError};
@@ -26,10 +27,6 @@ use crate::job::options::parse_tasks;
 const DIGITS: usize = 12;
 /// The user hears what an app waits for if it has not started after this time.
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(30);
-/// How long a command waits for the first records of a version whose first epoch has had none.
-const RECORDS_WAIT: Duration = Duration::from_secs(3);
-/// How long a version is watched that has failed. It recovers sooner from the loss of a node.
-pub(super) const RECOVERY_MAX: Duration = Duration::from_secs(20);
 
 /// Another version of an app.
 #[derive(Args, Debug)]
@@ -292,27 +289,24 @@ async fn show_start(
             Lines::from(accepted) + &note
         });
     }
-    let (version, started) = first_epoch(client, new, may_refuse_more).await?;
+    let proof = if may_refuse_more { Proof::Records } else { Proof::Epoch };
+    let (version, started) = first_epoch(client, new, proof, may_refuse_more).await?;
     out.show(&version, || Lines::from(started) + &note)
 }
 
-/// Waits for the first epoch of a version. Returns it, and says how it has started.
+/// Waits for the first epoch of a version, and for this proof. Returns the version, and says how it
+/// has started.
 ///
 /// # Errors
-/// If it has ended before.
+/// If it has ended before, or stays in trouble.
 pub(super) async fn first_epoch(
     client: &Client,
     new: &Submitted,
+    proof: Proof,
     may_refuse_more: bool,
 ) -> CliResult<(VersionInfo, String)> {
     let Submitted { app, name, .. } = new;
-    let first_commit = OnceCell::new();
-    let has_started = |it: &VersionInfo| {
-        let waited = || first_commit.get_or_init(Instant::now).elapsed();
-        let patience = if it.reason.is_empty() { RECORDS_WAIT } else { RECOVERY_MAX };
-        let is_proven = || it.worked && (!it.on_probation || waited() >= patience);
-        it.app == *app && (it.state.has_ended() || is_proven())
-    };
+    let has_started = |it: &VersionInfo| it.app == *app && (it.state.has_ended() || it.worked);
     let versions = path(&app.to_string()) + "/versions";
     let (began, is_told) = (Instant::now(), Cell::new(false));
     let is_decided = |all: &Vec<VersionInfo>| {
@@ -322,7 +316,11 @@ pub(super) async fn first_epoch(
         }
         is_decided
     };
-    let all = look_until(client, &versions, is_decided).await.map_err(|error| {
+    let proven = async {
+        let all = look_until(client, &versions, is_decided).await?;
+        if proof == Proof::Epoch { Ok((all, None)) } else { watch(client, *app, proof).await }
+    };
+    let (all, trouble) = proven.await.map_err(|error| {
         let hint = format!(
             "the cluster has accepted the change, and `gear-node versions {app}` shows whether app \
              {app} has started"
@@ -330,8 +328,8 @@ pub(super) async fn first_epoch(
         with_hint(error, &hint)
     })?;
     let version = all.iter().find(|it| it.app == *app).expect("it was just seen");
-    if let Some(doubt) = doubt(name, version).filter(|_| may_refuse_more) {
-        return Err(CliError::Failed(doubt));
+    if let Some(trouble) = trouble {
+        return Err(CliError::Failed(trouble));
     }
     if version.worked && version.state != AppState::Failed || version.state == AppState::Finished {
         let mut refused = String::new();
@@ -345,18 +343,6 @@ pub(super) async fn first_epoch(
         return Ok((version.clone(), success(name, version) + &refused));
     }
     Err(CliError::Failed(failure(name, version, &all)))
-}
-
-/// Why a version that runs does not count as a success: it is in trouble, and has not shown with
-/// any record that it works.
-fn doubt(name: &str, version: &VersionInfo) -> Option<String> {
-    let VersionInfo { app, reason, on_probation, state, .. } = version;
-    (*on_probation && !state.has_ended() && !reason.is_empty()).then(|| {
-        format!(
-            "app {app} has accepted no records, and is in trouble: {reason}; `{name}` runs on with \
-             this version, and `gear-node rollback {app}` returns to the one before"
-        )
-    })
 }
 
 /// Says how a new version has started. The old one may have read the rest of the input before.
@@ -502,15 +488,6 @@ mod tests {
         assert!(nothing_runs.contains("`gear-node rollback 3`"), "{nothing_runs}");
         let never = failure("words", &failed, &[version(2, AppState::Failed, ""), failed.clone()]);
         assert!(!never.contains("rollback"), "no version has worked: {never}");
-    }
-
-    #[test]
-    fn a_version_in_trouble_is_a_success_only_after_it_has_accepted_records() {
-        let of = |on_probation, reason| {
-            doubt("words", &VersionInfo { on_probation, ..version(3, AppState::Running, reason) })
-        };
-        assert_eq!([of(true, ""), of(false, "no answer")], [None, None]);
-        assert!(of(true, "no answer").is_some_and(|it| it.contains("`gear-node rollback 3`")));
     }
 
     #[test]

@@ -43,13 +43,13 @@ pub(crate) use processes::{NodeProcesses, ProcessUsage};
 
 use gear_core::id::NodeId;
 
+#[cfg(test)]
+pub(crate) use crate::dashboard::activity::ConnectorInfo;
 pub(crate) use crate::dashboard::activity::{
     AppActivity, AppHistory, AppLive, AppMetrics, AppState, AppSummary, AppView, AppWhy,
-    ClockHolder, Dag, HaltCause, QuarantineDropped, QuarantineGroup, QuarantineReplayed,
+    ClockHolder, Dag, Halt, HaltCause, QuarantineDropped, QuarantineGroup, QuarantineReplayed,
     QuarantineSummary, QuarantinedObject, TaskInfo,
 };
-#[cfg(test)]
-pub(crate) use crate::dashboard::activity::{ConnectorInfo, Halt};
 
 /// The number of a node as text, as the REST API writes it.
 #[must_use]
