@@ -36,17 +36,21 @@ pub(crate) fn check_input(record: &EpochRecord, plan: &AppPlan) -> Result<(), Re
         };
         let uid = source.uid.clone();
         if let Some(own) = saved.get(uid.as_str()) {
-            if let (None, Some(EarlierPlace::Left(earlier))) = (shared(own), place_of(own)) {
+            // A shared partition shows that the source still reads its logs. It says nothing about
+            // the objects that the source has read and forgotten.
+            let stays = shared(own).is_some();
+            let asked = own.iter().copied().filter(|it| !(stays && is_real_partition(&it.name)));
+            if let Some(EarlierPlace::Left(earlier)) = place_of(&Vec::from_iter(asked)) {
                 return Err(RecoveryError::MovedInput { uid, earlier });
             }
             continue;
         }
         for (earlier, saved) in saved.iter().filter(|(uid, _)| is_dropped(uid)) {
-            let partition = match (shared(saved), place_of(saved)) {
-                (Some(partition), _) => partition.into(),
-                (None, Some(EarlierPlace::Kept(folder))) => folder,
-                _ => continue,
+            let kept = || match place_of(saved)? {
+                EarlierPlace::Kept(pattern) => Some(pattern),
+                EarlierPlace::Left(_) => None,
             };
+            let Some(partition) = shared(saved).map(Into::into).or_else(kept) else { continue };
             return Err(RecoveryError::RenamedSource {
                 uid,
                 earlier: (*earlier).into(),
@@ -86,6 +90,22 @@ mod tests {
             plan.processors.push(source);
         }
         check_input(&EpochRecord { tasks, ..EpochRecord::default() }, &plan).err()
+    }
+
+    #[test]
+    fn an_object_that_is_being_read_does_not_hide_that_another_bucket_was_replaced() {
+        use crate::api::source::ARRIVALS;
+        let begun = |name| Partition { position: Some(vec![7]), ..Partition::new(name) };
+        let task =
+            TaskSnapshot { partitions: [ARRIVALS, "a"].map(begun).into(), ..Default::default() };
+        let tasks = [(TaskKey { uid: "in".into(), index: 0, parallelism: 1 }, task)].into();
+        let mut plan = AppPlan::new(Identity::default(), 1);
+        let place = |saved: &[Partition]| Some(EarlierPlace::Left(saved.last()?.name.clone()));
+        plan.heirs.earlier_places.insert("in".into(), Arc::new(place));
+        let (uid, partitions) = ("in".into(), vec!["a".into()]);
+        plan.processors.push(ProcessorPlan { uid, partitions, source: true, ..Default::default() });
+        let moved = RecoveryError::MovedInput { uid: "in".into(), earlier: ARRIVALS.into() };
+        assert_eq!(check_input(&EpochRecord { tasks, ..Default::default() }, &plan), Err(moved));
     }
 
     #[test]

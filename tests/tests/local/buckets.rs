@@ -87,6 +87,36 @@ fn after_a_backfill_of_many_objects_only_new_ones_are_read() {
     assert!(job.state_bytes("in") > 0, "the state has the names");
 }
 
+/// Why a job cannot continue after its source has got this name and these patterns.
+fn refusal_after_change(name: &'static str, patterns: &'static [&'static str]) -> String {
+    let is_first = std::cell::Cell::new(true);
+    let setup = Harness::setup(move |app| {
+        let first = ("in", &["s3://a/in/*.csv", "s3://b/in/*.csv"][..]);
+        let (name, patterns) = if is_first.replace(false) { first } else { (name, patterns) };
+        app.source(name, files::source(patterns.iter().copied()).follow())
+            .map("own", |line: &str| line.to_owned())
+            .sink("out", files::lines_sink::<String>("out"));
+        Ok(())
+    });
+    let files = ["s3://a/in/1.csv", "s3://b/in/2.csv", "s3://b/in/3.txt", "s3://copy/in/2.csv"];
+    let setup = files.into_iter().fold(setup.output("out"), |it, path| it.file(path, "line\n"));
+    let mut job = setup.start().expect("it starts");
+    job.epoch();
+    assert_eq!(job.output::<String>("out").len(), 2);
+    job.try_crash_and_restore_with(1).err().map(|it| it.to_string()).unwrap_or_default()
+}
+
+#[test]
+fn objects_are_not_read_again_from_a_copy_or_by_a_source_of_another_name() {
+    assert_eq!(refusal_after_change("in", &["s3://a/in/*.csv", "s3://b/in/*.txt"]), "");
+    let copied = refusal_after_change("in", &["s3://a/in/*.csv", "s3://copy/in/*.csv"]);
+    assert!(copied.contains("has read `s3://b/in/*.csv`, and now names other input"), "{copied}");
+    let renamed = refusal_after_change("new", &["s3://b/in"]);
+    assert!(renamed.contains("give the source its earlier name"), "{renamed}");
+    let other = refusal_after_change("new", &["s3://b/in/*.txt"]);
+    assert!(other.contains("--drop-state") && !other.contains("--write-again"), "{other}");
+}
+
 #[test]
 fn a_silent_bucket_holds_the_watermark_until_it_is_idle() {
     let first = [("s3://b/in/a".to_owned(), object(0..70))];

@@ -36,8 +36,8 @@ pub(super) struct StoredList {
     pub(super) count: usize,
     /// The chunks that the state does not have.
     pub(super) chunks: Vec<(u16, Vec<u8>)>,
-    /// The folders in which the source has looked for files; empty if they are not known.
-    pub(super) folders: Vec<String>,
+    /// The patterns with which the source has looked for files; empty if they are not known.
+    pub(super) patterns: Vec<String>,
 }
 
 impl StoredList {
@@ -96,12 +96,12 @@ impl Known {
         Ok(known)
     }
 
-    /// The position of a source that looks for its files in these folders.
-    pub(super) fn position(&self, folders: &[String]) -> Vec<u8> {
+    /// The position of a source that looks for its files with these patterns.
+    pub(super) fn position(&self, patterns: &[String]) -> Vec<u8> {
         let list = StoredList {
             count: self.unloaded.map_or(self.versions.len(), |(_, len)| len),
             chunks: self.unsaved.iter().map(|it| (*it, self.encode(*it))).collect(),
-            folders: folders.to_vec(),
+            patterns: patterns.to_vec(),
         };
         versioned::encode(TAG, VERSION, &list).expect("it is plain data")
     }

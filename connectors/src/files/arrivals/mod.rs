@@ -6,12 +6,12 @@
 
 mod known;
 mod migrate;
+mod overlap;
 #[cfg(test)]
 mod tests;
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use gear_core::api::source::{
     ARRIVALS, ConnectorFigure, EarlierPlace, Partition, SourceContext, begins_at,
@@ -22,7 +22,6 @@ use gear_core::flow::state::SourceState;
 use gear_core::time::{Duration, Time};
 
 use super::follow::lister::Lister;
-use super::follow::names::plain;
 use super::partition;
 use super::sink::own_folders::leave_out;
 use super::text::error::is_missing;
@@ -30,6 +29,7 @@ use super::text::warnings::Warnings;
 use crate::fs::capabilities;
 use crate::fs::objects::AZURE;
 use known::{Known, Listed, StoredList};
+use overlap::{overlap, share_place};
 
 /// The time until a file that cannot be read is tried again. It doubles with each try.
 const RETRY_MIN: Duration = Duration::from_secs(10);
@@ -52,17 +52,6 @@ pub(crate) fn is_object(path: &str) -> bool {
     !capabilities(path).renames
 }
 
-/// The deepest folder that has all files which a pattern stands for.
-fn folder_of(pattern: &str) -> String {
-    let is_fixed = |part: &&str| !part.contains(['*', '?', '[']) && *part != ".";
-    Vec::from_iter(plain(pattern).split('/').take_while(is_fixed)).join("/")
-}
-
-/// True if one of the folders is `folder`, lies in it, or contains it.
-fn overlaps(folder: &str, folders: &[String]) -> bool {
-    folders.iter().any(|it| Path::new(it).starts_with(folder) || Path::new(folder).starts_with(it))
-}
-
 /// A file that could not be read.
 #[derive(Debug)]
 struct Unreadable {
@@ -77,8 +66,6 @@ struct Unreadable {
 #[derive(Debug, Default)]
 pub struct Arrivals {
     patterns: Vec<String>,
-    /// The folder of each pattern.
-    folders: Vec<String>,
     is_whole: Option<IsWhole>,
     /// `None` unless this task finds the new files.
     known: Option<Known>,
@@ -104,8 +91,7 @@ impl Arrivals {
     /// Without `is_whole`, each file is read as soon as it is listed.
     #[must_use]
     pub fn new(patterns: Vec<String>, is_whole: Option<IsWhole>) -> Self {
-        let folders = patterns.iter().map(|it| folder_of(it)).collect();
-        Self { folders, patterns, is_whole, ..Self::default() }
+        Self { patterns, is_whole, ..Self::default() }
     }
 
     /// With `true`, a file that gets other content only causes a warning.
@@ -139,7 +125,7 @@ impl Arrivals {
         self.ignores_replaced = true;
         let new = self.admit(&found, &mut known, Time::ZERO, files).unwrap_or_default();
         let new = new.into_iter().map(|it| it.name);
-        Ok([begins_at(ARRIVALS, &known.position(&self.folders))].into_iter().chain(new).collect())
+        Ok([begins_at(ARRIVALS, &known.position(&self.patterns))].into_iter().chain(new).collect())
     }
 
     /// For `SourceConnector::earlier_place`. Files are known by their paths, so if a new folder
@@ -147,12 +133,17 @@ impl Arrivals {
     #[must_use]
     pub fn earlier_place(&self, saved: &[Partition]) -> Option<EarlierPlace> {
         let position = saved.iter().find(|it| it.name == ARRIVALS)?.position.as_deref()?;
-        let before = StoredList::decode(position).ok().filter(|it| it.count > 0)?.folders;
-        let has_new = self.folders.iter().any(|it| !overlaps(it, &before));
-        let (kept, left): (Vec<_>, Vec<_>) =
-            before.into_iter().partition(|it| overlaps(it, &self.folders));
-        let left = left.into_iter().next().filter(|_| has_new).map(EarlierPlace::Left);
-        left.or_else(|| kept.into_iter().next().map(EarlierPlace::Kept))
+        let before = StoredList::decode(position).ok().filter(|it| it.count > 0)?.patterns;
+        let only_in = |these: &[String], others: &[String]| {
+            these.iter().find(|it| !others.iter().any(|other| share_place(it, other))).cloned()
+        };
+        if let (Some(left), Some(_)) =
+            (only_in(&before, &self.patterns), only_in(&self.patterns, &before))
+        {
+            return Some(EarlierPlace::Left(left));
+        }
+        let is_kept = |earlier: &String| self.patterns.iter().any(|it| overlap(it, earlier));
+        before.into_iter().find(is_kept).map(EarlierPlace::Kept)
     }
 
     /// Takes note of a partition with which the task starts.
@@ -358,7 +349,7 @@ impl Arrivals {
     /// Completes the positions of the reader.
     pub fn save(&self, positions: &mut Vec<Partition>) {
         if let Some(own) = positions.iter_mut().find(|it| it.name == ARRIVALS) {
-            own.position = self.known.as_ref().map(|known| known.position(&self.folders));
+            own.position = self.known.as_ref().map(|known| known.position(&self.patterns));
         }
         positions
             .extend(self.unreadable.values().filter_map(|it| Some(it.next.as_ref()?.1.clone())));

@@ -280,8 +280,8 @@ fn a_source_knows_whether_it_still_follows_the_objects_that_it_has_read() {
 
 #[test]
 fn one_of_two_buckets_may_be_dropped_but_not_replaced() {
-    let folders = ["s3://a/in", "s3://b/in"].map(String::from);
-    let position = Some(Known::inherited([7].into_iter()).position(&folders));
+    let before = ["s3://a/in", "s3://b/in"].map(String::from);
+    let position = Some(Known::inherited([7].into_iter()).position(&before));
     let saved = [Partition { position, ..Partition::new(ARRIVALS) }];
     let earlier =
         |patterns: &[&str]| source(patterns.iter().copied()).follow().earlier_place(&saved);

@@ -207,7 +207,7 @@ pub trait SourceConnector: Send + Sync + 'static {
     }
 }
 
-/// A file or folder from which a source has read in an earlier run.
+/// A file, folder or pattern from which a source has read in an earlier run.
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum EarlierPlace {
