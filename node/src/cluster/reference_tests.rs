@@ -9,7 +9,7 @@ use clap::{Arg, Args as _, Command, CommandFactory as _};
 use super::cli::{Cli, Connection};
 use crate::RuntimeOptions;
 use crate::job::capture::CaptureOptions;
-use crate::job::replace_rows;
+use crate::job::replace_rows::ReplaceRows;
 use crate::job::savepoint::SavepointOption;
 
 /// Asserts that a page has this text between `<!-- generated: NAME -->` and `<!-- end -->`.
@@ -103,7 +103,7 @@ fn the_commands_and_options_are_those_of_the_programs() {
         (
             "configuration.md",
             "job",
-            SavepointOption::augment_args(CaptureOptions::augment_args(replace_rows::add_option(
+            SavepointOption::augment_args(CaptureOptions::augment_args(ReplaceRows::augment_args(
                 RuntimeOptions::augment_args(Command::new("")),
             ))),
         ),

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use clap::{Args, Command};
+use clap::Args;
 use gear_connectors::driver::Registry;
 use gear_connectors::internal::durable::{self, PRIVATE_FILE, SHARED_FOLDER};
 use gear_core::api::SourceContext;
@@ -84,19 +84,6 @@ struct Saved {
     committed: Option<WallTime>,
     objects: BTreeMap<String, Vec<u8>>,
     quarantined: Vec<Quarantined>,
-}
-
-/// True unless the job has an option of its own with a name of these options, which then stays.
-pub(crate) fn has_room_for<Options: Args>(command: &Command) -> bool {
-    let names = |command: &Command| -> Vec<String> {
-        let all = command.get_arguments().flat_map(|it| {
-            let aliases = it.get_all_aliases().unwrap_or_default();
-            aliases.into_iter().chain(it.get_long()).chain([it.get_id().as_str()])
-        });
-        all.map(str::to_owned).collect()
-    };
-    let ours = names(&Options::augment_args(Command::new("")));
-    !names(command).iter().any(|name| ours.contains(name))
 }
 
 /// The path or URL of the state of a job in one process.
@@ -324,7 +311,10 @@ fn write(folder: &Path, bytes: &[u8]) -> io::Result<()> {
 mod tests {
     use clap::Arg;
 
+    use clap::Command;
+
     use super::*;
+    use crate::job::options::has_room_for;
 
     #[test]
     fn a_job_keeps_its_own_option_of_the_same_name() {

@@ -9,12 +9,12 @@ use gear_core::control::ExecutorRange;
 use gear_core::dag::{explain_dot, explain_text};
 use gear_core::dsl::{App, Job, Settings};
 
-use crate::job::capture::{CaptureOptions, has_room_for};
+use crate::job::capture::CaptureOptions;
 use crate::job::embedded::{self, Arguments, VaryingOption};
-use crate::job::options::{Explain, Result, RuntimeOptions};
+use crate::job::options::{Explain, Result, RuntimeOptions, has_room_for, with_room};
 use crate::job::parsed::ParsedCommand;
-use crate::job::process::{self, DESCRIBE};
-use crate::job::replace_rows;
+use crate::job::process::{self, JobQuestion};
+use crate::job::replace_rows::{self, ReplaceRows};
 use crate::job::report::Report;
 use crate::job::savepoint::SavepointOption;
 use crate::runtime::drivers::CHILD;
@@ -132,12 +132,13 @@ where
         // Panics of the job's operators are handled first, so this comes before the next line.
         let _ = CatchPanic::new();
         print::forgive_failed_prints();
-        if process::wants_outline() {
+        // The outline needs no arguments, so it comes before they are parsed.
+        if JobQuestion::asked() == Some(JobQuestion::Outline) {
             return process::print_outline(name, &command_of::<O>(name));
         }
         let command = command_of::<O>(name);
         // A node asks for the description, and must refuse these options before it starts an app.
-        let is_own = std::env::var_os(DESCRIBE).is_none();
+        let is_own = JobQuestion::asked().is_none();
         let can_capture = is_own && has_room_for::<CaptureOptions>(&command);
         let command = if can_capture { CaptureOptions::augment_args(command) } else { command };
         let can_save = can_capture && has_room_for::<SavepointOption>(&command);
@@ -161,7 +162,7 @@ where
 
 fn command_of<O: Args>(name: &'static str) -> clap::Command {
     let about = format!("The job {name}, run by Gear in this process");
-    replace_rows::add_option(Cli::<O>::command().name(name).about(about))
+    with_room::<ReplaceRows>(Cli::<O>::command().name(name).about(about))
 }
 
 /// What a job's binary does when the job has finished.
@@ -200,8 +201,8 @@ impl<'a> ParsedCommand<'a> {
     /// Runs the job in this process, explains it or describes it.
     fn run(self, name: &str, after: Box<After<'_>>) -> ExitCode {
         start_logging(&self.runtime.log);
-        if std::env::var_os(DESCRIBE).is_some() {
-            return process::describe(name, &self);
+        if let Some(question) = JobQuestion::asked() {
+            return process::answer(question, name, &self);
         }
         match self.start(name) {
             Ok(None) => ExitCode::SUCCESS,

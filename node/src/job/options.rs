@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use clap::{Args, ValueEnum};
+use clap::{Args, Command, ValueEnum};
 use gear_core::app::Guarantee;
 use gear_core::limits::{KEY_GROUPS_DEFAULT, KEY_GROUPS_MAX};
 use gear_core::time::Duration;
@@ -235,6 +235,24 @@ impl RuntimeOptions {
     pub fn memory(&self) -> u64 {
         self.memory.unwrap_or_else(|| machine_memory() / 4)
     }
+}
+
+/// True unless the job has an option of its own with a name of these options, which then stays.
+pub(crate) fn has_room_for<Options: Args>(command: &Command) -> bool {
+    let names = |command: &Command| -> Vec<String> {
+        let all = command.get_arguments().flat_map(|it| {
+            let aliases = it.get_all_aliases().unwrap_or_default();
+            aliases.into_iter().chain(it.get_long()).chain([it.get_id().as_str()])
+        });
+        all.map(str::to_owned).collect()
+    };
+    let ours = names(&Options::augment_args(Command::new("")));
+    !names(command).iter().any(|name| ours.contains(name))
+}
+
+/// Adds these options to the command line of a job, if [it has room](has_room_for) for them.
+pub(crate) fn with_room<Options: Args>(command: Command) -> Command {
+    if has_room_for::<Options>(&command) { Options::augment_args(command) } else { command }
 }
 
 pub(crate) fn cores() -> u32 {

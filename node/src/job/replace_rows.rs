@@ -1,23 +1,19 @@
-//! The option `--replace-rows`. [`RuntimeOptions`](super::options::RuntimeOptions) is released, and
-//! cannot get a field for it.
+//! The option `--replace-rows`. It is apart from
+//! [`RuntimeOptions`](super::options::RuntimeOptions), because a job may have an option of this
+//! name, which then stays.
 
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{ArgMatches, Args};
 
 const LONG: &str = "replace-rows";
 /// No field of a job's options can have this name.
 pub(crate) const ID: &str = "gear replace-rows";
 
-/// Adds the option, unless the job has its own of that name, which then stays.
-pub(crate) fn add_option(command: Command) -> Command {
-    let has_name = |it: &Arg| {
-        it.get_long() == Some(LONG) || it.get_all_aliases().unwrap_or_default().contains(&LONG)
-    };
-    if command.get_arguments().any(has_name) {
-        return command;
-    }
-    let help = "In a start without state, let the first copy replace all rows of the tables that \
-                the job upserts in PostgreSQL and Iceberg";
-    command.arg(Arg::new(ID).long(LONG).action(ArgAction::SetTrue).help(help))
+#[derive(Args, Debug)]
+pub(crate) struct ReplaceRows {
+    /// In a start without state, let the first copy replace all rows of the tables that the job
+    /// upserts in PostgreSQL and Iceberg
+    #[arg(id = ID, long = LONG)]
+    _is_given: bool,
 }
 
 pub(crate) fn is_given(matches: &ArgMatches) -> bool {
@@ -43,11 +39,16 @@ pub(crate) fn check(mut tables: Vec<String>) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use clap::{Arg, ArgAction, Command};
+
     use super::*;
+    use crate::job::options::with_room;
 
     #[test]
     fn an_option_of_the_job_with_this_name_replaces_nothing() {
-        let given = |it| is_given(&add_option(it).get_matches_from(["job", "--replace-rows"]));
+        let given = |it| {
+            is_given(&with_room::<ReplaceRows>(it).get_matches_from(["job", "--replace-rows"]))
+        };
         let own = Arg::new("replace_rows").long(LONG).action(ArgAction::SetTrue);
         assert!(given(Command::new("job")) && !given(Command::new("job").arg(own)));
     }

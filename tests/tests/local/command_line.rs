@@ -109,12 +109,12 @@ fn options_come_from_the_environment_and_the_command_line_wins() {
 /// A node asks for these before the job runs. It asks for the options without any arguments.
 #[test]
 fn a_job_tells_its_options_and_its_graph() {
-    let tell = |what: &str, arguments: &[&str], mark: &str| -> Value {
+    let tell = |what: &str, arguments: &[&str]| -> Value {
         let said = with_environment(&room(), &[("GEAR_DESCRIBE", what)], arguments).ok().out;
-        let line = said.lines().find_map(|line| line.strip_prefix(mark));
+        let line = said.lines().find_map(|line| line.strip_prefix("gear-description: "));
         serde_json::from_str(line.expect("it is told")).expect("it is JSON")
     };
-    let outline = tell("outline", &[], "gear-outline: ");
+    let outline = tell("outline", &[]);
     assert_eq!(outline["name"], "word-count");
     let options = outline["options"].as_array().expect("there are some");
     let find = |name: &str| options.iter().find(|it| it["name"] == name).expect(name);
@@ -123,10 +123,10 @@ fn a_job_tells_its_options_and_its_graph() {
     assert_eq!((&out["option"], &out["default"]), (&json!("--out"), &json!(["out"])));
     assert!(options.iter().any(|it| it["option"] == "--parallelism" && it["runtime"] == true));
     assert!(options.iter().all(|it| it["option"] != "--state"), "the node has its own");
-    let job = tell("1", &["text.txt"], "gear-description: ");
+    let job = tell("1", &["text.txt"]);
     let edges = job["graph"]["edges"].as_array().expect("there are some");
     assert!(edges.iter().any(|edge| edge["partitioner"] == "Hash"), "{job}");
-    assert_eq!(tell("input", &["text.txt"], "gear-input: "), json!([]), "it is not on HDFS");
+    assert_eq!(tell("input", &["text.txt"]), json!([]), "it is not on HDFS");
 }
 
 #[test]

@@ -12,7 +12,6 @@ mod node;
 mod proc;
 mod query;
 
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
@@ -37,6 +36,8 @@ pub(crate) struct Scrape {
     /// The apps that have not ended, and those that have failed and were not started again. Only
     /// the leader's node has them.
     pub apps: Vec<AppSummary>,
+    /// The nodes that the apps want. Only the leader's node knows them.
+    pub nodes_wanted: Option<u32>,
     /// The nodes that gossip knows.
     pub nodes: Vec<KnownNode>,
     /// The processes on this node.
@@ -53,8 +54,6 @@ pub(crate) struct Metrics {
     node: NodeId,
     registry: Registry,
     requests: IntCounterVec,
-    /// 0 unless this node leads. [`Scrape`] is released, and cannot get a field for it.
-    nodes_wanted: Arc<AtomicU32>,
     moves: Arc<Mutex<MoveCounter>>,
 }
 
@@ -68,17 +67,13 @@ impl Metrics {
         let requests = IntCounterVec::new(requests, &["endpoint", "status"])
             .expect("its name and its labels are constants");
         registry.register(Box::new(requests.clone())).expect("nothing else is registered");
-        Self { node, registry, requests, nodes_wanted: Arc::default(), moves: Arc::default() }
+        Self { node, registry, requests, moves: Arc::default() }
     }
 
     /// Counts a REST request that was answered. `endpoint` is the pattern of its route, of which
     /// there are few.
     pub(crate) fn answered(&self, endpoint: &str, status: u16) {
         self.requests.with_label_values(&[endpoint, &status.to_string()]).inc();
-    }
-
-    pub(crate) fn set_nodes_wanted(&self, nodes: Option<u32>) {
-        self.nodes_wanted.store(nodes.unwrap_or(0), Ordering::Relaxed);
     }
 
     pub(crate) fn count_moves(&self, health: &HealthStatus, apps: &[AppSummary]) {
@@ -89,7 +84,7 @@ impl Metrics {
         let mut all = Families::new(SERIES_MAX);
         node::collect(&mut all, self.node, scrape);
         self.moves.lock().unwrap_or_else(PoisonError::into_inner).collect(&mut all, &scrape.apps);
-        if let nodes @ 1.. = self.nodes_wanted.load(Ordering::Relaxed) {
+        if let Some(nodes @ 1..) = scrape.nodes_wanted {
             let help = "Nodes for all executors that the apps want, and one to spare";
             all.gauge("gear_nodes_wanted", help, &[], nodes.into());
         }

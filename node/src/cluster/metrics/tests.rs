@@ -101,7 +101,15 @@ fn scrape() -> Scrape {
         AppSummary { app: 8, state: AppState::Running, restarts: 20, ..failed.clone() };
     let halt = Halt { cause: HaltCause::Failure, seconds: 20 };
     let apps = vec![failed, restarting.with_halt(Some(halt))];
-    Scrape { cluster: Some(cluster), apps, nodes, processes, turned_away, certificates }
+    Scrape {
+        cluster: Some(cluster),
+        apps,
+        nodes_wanted: None,
+        nodes,
+        processes,
+        turned_away,
+        certificates,
+    }
 }
 
 fn text(scrape: Scrape) -> String {
@@ -223,7 +231,7 @@ fn the_reference_page_has_the_metrics_of_a_scrape() {
         Some(AppFigures { min_clock: Some((EventTime(1), *id)), ..app() }.into());
     scrape.processes[0].figures = Some(figures.into());
     metrics.answered("/", 200);
-    metrics.set_nodes_wanted(Some(3));
+    scrape.nodes_wanted = Some(3);
     let mut families = metrics.families(&scrape, SystemTime::now());
     for (part, beginnings) in [
         ("leader", "master_replicated nodes_wanted workers app_state app_condition app_restarts"),

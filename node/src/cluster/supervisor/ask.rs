@@ -17,12 +17,8 @@ use tokio::time::timeout;
 use super::children::ProcessGroup;
 use super::environment::{chosen, environment};
 use crate::cluster::types::REQUEST_TIME_MAX;
-use crate::job::process::describe::{
-    DESCRIBE, Description, MARK, MISFITS, OBSTACLE, WITH_OUTPUT, WITH_STATE,
-};
-use crate::job::process::input::{INPUT, InputFile, WITH_INPUT};
-use crate::job::process::outline::{self, Outline};
-use crate::job::process::streams::{STREAMS, WITH_STREAMS};
+use crate::job::process::question::{ANSWER_PREFIX, DESCRIBE};
+use crate::job::process::{Description, InputFile, JobQuestion, Outline};
 
 /// Time limit for a description: the binary only builds the job's graph. It ends before the request
 /// does, so that the client gets the reason.
@@ -90,10 +86,9 @@ impl Description {
     /// # Errors
     /// [`DescribeError`], for the user.
     pub(crate) async fn of(binary: &Path, arguments: &[String]) -> Result<Self, DescribeError> {
-        let mut command = Command::new(binary);
-        command.args(arguments).env_clear().envs(chosen()).env(DESCRIBE, "1");
+        let command = command(JobQuestion::Description, binary, arguments);
         let (status, out, err) = answer(command, String::new(), DESCRIBE_TIMEOUT).await?;
-        let Some(line) = out.lines().find_map(|line| line.strip_prefix(MARK)) else {
+        let Some(line) = out.lines().find_map(|line| line.strip_prefix(ANSWER_PREFIX)) else {
             if status.success() || err.trim().is_empty() {
                 let reason = format!("asked to describe its job, it ended with {status}");
                 return Err(DescribeError::NoJob { reason });
@@ -128,19 +123,13 @@ pub(super) fn other_protocol(what: impl Display) -> String {
 /// what the user can do about it. None if the binary gives no answer: this can be the fault of this
 /// node.
 pub(crate) async fn output_obstacle(binary: &Path, arguments: &[String]) -> Option<String> {
-    let mut command = Command::new(binary);
-    // The processes of the app have these variables, too.
-    command.args(arguments).env_clear().envs(environment()).env(DESCRIBE, WITH_OUTPUT);
-    ask_json(command, String::new(), OBSTACLE, OUTPUT_TIMEOUT).await
+    ask(JobQuestion::Obstacle, binary, arguments, String::new()).await.flatten()
 }
 
 /// Runs a binary, to find out which files on HDFS its job reads: the largest ones. Empty if the
 /// binary gives no answer.
 pub(crate) async fn input_files(binary: &Path, arguments: &[String]) -> Vec<InputFile> {
-    let mut command = Command::new(binary);
-    // The processes of the app have these variables, too.
-    command.args(arguments).env_clear().envs(environment()).env(DESCRIBE, WITH_INPUT);
-    ask_json(command, String::new(), INPUT, DESCRIBE_TIMEOUT).await.unwrap_or_default()
+    ask(JobQuestion::Input, binary, arguments, String::new()).await.unwrap_or_default()
 }
 
 /// Runs a binary, to find out which state of another version its job cannot read, and why. `states`
@@ -151,29 +140,42 @@ pub(crate) async fn misfits(
     arguments: &[String],
     states: &BTreeMap<String, Vec<u8>>,
 ) -> BTreeMap<String, String> {
-    let mut command = Command::new(binary);
-    command.args(arguments).env_clear().envs(chosen()).env(DESCRIBE, WITH_STATE);
     let states = serde_json::to_string(states).expect("it is text");
-    ask_json(command, states, MISFITS, DESCRIBE_TIMEOUT).await.unwrap_or_default()
+    ask(JobQuestion::Misfits, binary, arguments, states).await.unwrap_or_default()
 }
 
 /// Runs a binary, to find out what the streams of its job carry. None if the binary gives no
 /// answer.
 pub(crate) async fn streams(binary: &Path, arguments: &[String]) -> Option<StreamTypes> {
-    let mut command = Command::new(binary);
-    command.args(arguments).env_clear().envs(chosen()).env(DESCRIBE, WITH_STREAMS);
-    ask_json(command, String::new(), STREAMS, DESCRIBE_TIMEOUT).await
+    ask(JobQuestion::Streams, binary, arguments, String::new()).await
 }
 
-/// What a program answers in one line of JSON behind this prefix. None if it has no such line.
-pub(crate) async fn ask_json<T: DeserializeOwned>(
-    command: Command,
+/// The command that makes a binary answer a question.
+fn command(question: JobQuestion, binary: &Path, arguments: &[String]) -> Command {
+    let mut command = Command::new(binary);
+    command.args(arguments).env_clear();
+    match question {
+        JobQuestion::Outline => &mut command,
+        // These look at files, for which they need the variables of the app's processes.
+        JobQuestion::Obstacle | JobQuestion::Input => command.envs(environment()),
+        JobQuestion::Description | JobQuestion::Streams | JobQuestion::Misfits => {
+            command.envs(chosen())
+        }
+    }
+    .env(DESCRIBE, question.name());
+    command
+}
+
+/// What a binary answers, with `input` on its standard input. None if it gives no answer.
+async fn ask<T: DeserializeOwned>(
+    question: JobQuestion,
+    binary: &Path,
+    arguments: &[String],
     input: String,
-    prefix: &str,
-    most: Duration,
 ) -> Option<T> {
-    let (_, out, _) = answer(command, input, most).await.ok()?;
-    let line = out.lines().find_map(|line| line.strip_prefix(prefix))?;
+    let most = if question == JobQuestion::Obstacle { OUTPUT_TIMEOUT } else { DESCRIBE_TIMEOUT };
+    let (_, out, _) = answer(command(question, binary, arguments), input, most).await.ok()?;
+    let line = out.lines().find_map(|line| line.strip_prefix(ANSWER_PREFIX))?;
     serde_json::from_str(line).ok()
 }
 
@@ -220,9 +222,7 @@ async fn text(from: Option<impl AsyncRead + Unpin>) -> String {
 impl Outline {
     /// Runs a binary to let it print the outline of its job. None if it gives no answer.
     pub(crate) async fn of(binary: &Path) -> Option<Self> {
-        let mut command = Command::new(binary);
-        command.env_clear().env(DESCRIBE, outline::OUTLINE);
-        ask_json(command, String::new(), outline::MARK, DESCRIBE_TIMEOUT).await
+        ask(JobQuestion::Outline, binary, &[], String::new()).await
     }
 }
 

@@ -9,33 +9,22 @@ use gear_connectors::driver::Registry;
 use gear_core::collect::CollectMap;
 use gear_core::control::TargetId;
 use gear_core::dag::{Graph, explain_dot, explain_text};
-use gear_core::dsl::{SinkInfo, SourceInfo};
+use gear_core::dsl::{Job, SinkInfo, SourceInfo};
 use gear_core::executor::Program;
 use gear_core::link::handshake::{VERSIONS, Versions};
 use serde::{Deserialize, Serialize};
 
-use super::input::{WITH_INPUT, print_input};
-use super::streams::{WITH_STREAMS, print_streams};
+use super::input::input_files;
+use super::outline::print_outline;
+use super::question::{JobQuestion, print_answer};
+use super::streams::stream_types;
 use crate::job::embedded::check_new_output;
 use crate::job::parsed::ParsedCommand;
 use crate::job::targets::on_servers;
 use crate::runtime::print;
 
-/// This environment variable tells a binary to describe its job.
-pub(crate) const DESCRIBE: &str = "GEAR_DESCRIBE";
-/// The value of [`DESCRIBE`] that also asks whether the job can write its output.
-pub(crate) const WITH_OUTPUT: &str = "output";
-/// The value of [`DESCRIBE`] that asks which state of another version the job cannot read. Standard
-/// input has what that version says of its state.
-pub(crate) const WITH_STATE: &str = "state";
-/// The prefix of the line with the answer.
-pub(crate) const MISFITS: &str = "gear-misfits: ";
-/// The prefix of the line that says why the job cannot write its output.
-pub(crate) const OBSTACLE: &str = "gear-obstacle: ";
-/// Time limit for this check. If a file system is slower, the app itself finds out.
+/// Time limit for a look at the output. If a file system is slower, the app itself finds out.
 const OUTPUT_TIME_MAX: Duration = Duration::from_secs(5);
-/// The prefix of a description, which distinguishes it from other lines that the job prints.
-pub(crate) const MARK: &str = "gear-description: ";
 
 /// The description of a job, from its binary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,8 +61,8 @@ pub(crate) struct Description {
     pub targets: BTreeSet<TargetId>,
 }
 
-/// Prints the description of a job.
-pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
+/// Builds the job, and prints the answer to a question about it.
+pub(crate) fn answer(question: JobQuestion, name: &str, called: &ParsedCommand<'_>) -> ExitCode {
     let built = match called.build(name) {
         Ok(built) => built,
         Err(error) => {
@@ -81,23 +70,24 @@ pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    if is_asked(WITH_OUTPUT) {
-        // If this node cannot write there, others may run the app.
-        let mut files = crate::runtime::drivers::files(&Registry::of(&built)).only_look();
-        if let Err(obstacle) = check_new_output(&built, &mut files, Some(OUTPUT_TIME_MAX)) {
-            return print_answer(OBSTACLE, &obstacle.to_string());
-        }
+    match question {
+        JobQuestion::Description => print_answer(&description(name, called, &built)),
+        JobQuestion::Outline => print_outline(name, &(called.command)()),
+        JobQuestion::Obstacle => print_answer(&output_obstacle(&built)),
+        JobQuestion::Input => print_answer(&input_files(&built)),
+        JobQuestion::Streams => print_answer(&stream_types(&built, called.options_of_tasks())),
+        JobQuestion::Misfits => print_answer(&misfits(&called.program(&built))),
     }
-    if is_asked(WITH_INPUT) {
-        return print_input(&built);
-    }
-    if is_asked(WITH_STREAMS) {
-        return print_streams(&built, called.options_of_tasks());
-    }
-    let program = called.program(&built);
-    if is_asked(WITH_STATE) {
-        return print_answer(MISFITS, &misfits(&program));
-    }
+}
+
+fn output_obstacle(job: &Job) -> Option<String> {
+    // If this node cannot write there, others may run the app.
+    let mut files = crate::runtime::drivers::files(&Registry::of(job)).only_look();
+    Some(check_new_output(job, &mut files, Some(OUTPUT_TIME_MAX)).err()?.to_string())
+}
+
+fn description(name: &str, called: &ParsedCommand<'_>, built: &Job) -> Description {
+    let program = called.program(built);
     let mut problems = Vec::new();
     if !crate::runtime::drivers::guard::unwinds() {
         problems.push(crate::RunError::PanicAborts.to_string());
@@ -111,7 +101,7 @@ pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
             ));
         }
     }
-    let description = Description {
+    Description {
         name: name.into(),
         wire: VERSIONS,
         engine: env!("CARGO_PKG_VERSION").into(),
@@ -134,9 +124,8 @@ pub(crate) fn describe(name: &str, called: &ParsedCommand<'_>) -> ExitCode {
             .filter_map(|sink| Some((sink.name.clone(), sink.connector.place()?)))
             .collect_map(),
         connectors: connectors(&built.sources, &built.sinks),
-        targets: on_servers(&built).iter().map(|target| TargetId::of(name, target)).collect(),
-    };
-    print_answer(MARK, &description)
+        targets: on_servers(built).iter().map(|target| TargetId::of(name, target)).collect(),
+    }
 }
 
 /// The kinds of these connectors, as far as they have one.
@@ -145,20 +134,6 @@ fn connectors(sources: &[SourceInfo], sinks: &[SinkInfo]) -> BTreeMap<String, St
     let sinks = sinks.iter().map(|it| (&it.name, it.connector.kind()));
     let kinds = sources.chain(sinks);
     kinds.filter_map(|(name, kind)| Some((name.clone(), kind?.to_owned()))).collect_map()
-}
-
-/// True if this process was started to answer this request, a value of [`DESCRIBE`].
-pub(super) fn is_asked(question: &str) -> bool {
-    std::env::var_os(DESCRIBE).is_some_and(|asked| asked == question)
-}
-
-/// Prints an answer as one line of JSON behind its prefix.
-pub(super) fn print_answer(prefix: &str, answer: &impl Serialize) -> ExitCode {
-    let line = serde_json::to_string(answer).expect("an answer is plain data");
-    match print::show(format_args!("{prefix}{line}\n")) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(_) => ExitCode::FAILURE,
-    }
 }
 
 /// Why operators cannot read the state of the version on standard input, by processor.

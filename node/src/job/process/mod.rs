@@ -6,6 +6,7 @@ mod machine;
 pub(crate) mod outline;
 pub(crate) mod ports;
 pub(crate) mod protocol;
+pub(crate) mod question;
 mod run;
 pub(crate) mod streams;
 mod watch;
@@ -13,10 +14,11 @@ pub(crate) mod watchdog;
 
 #[cfg(feature = "server")]
 pub(crate) use describe::Description;
-pub(crate) use describe::{DESCRIBE, describe};
+pub(crate) use describe::answer;
 #[cfg(feature = "server")]
 pub(crate) use input::InputFile;
+pub(crate) use outline::print_outline;
 #[cfg(feature = "server")]
 pub(crate) use outline::{JobOption, Outline};
-pub(crate) use outline::{print_outline, wants_outline};
+pub(crate) use question::JobQuestion;
 pub(crate) use run::run;

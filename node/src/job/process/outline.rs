@@ -7,14 +7,10 @@ use std::process::ExitCode;
 use clap::{Arg, ArgAction, Args as _, Command};
 use serde::{Deserialize, Serialize};
 
-use super::describe::{is_asked, print_answer};
+use super::question::print_answer;
 use crate::job::options::RuntimeOptions;
 use crate::job::replace_rows;
 
-/// The value of [`DESCRIBE`](super::DESCRIBE) that asks for the outline.
-pub(crate) const OUTLINE: &str = "outline";
-/// The prefix of an outline, which distinguishes it from other lines that the job prints.
-pub(crate) const MARK: &str = "gear-outline: ";
 /// The runtime's options that have an effect on a cluster. For the others, nodes or
 /// `gear-node submit` have options of their own.
 const ON_CLUSTER: [&str; 12] = [
@@ -108,15 +104,10 @@ impl JobOption {
     }
 }
 
-/// True if this process was started to print the outline of its job.
-pub(crate) fn wants_outline() -> bool {
-    is_asked(OUTLINE)
-}
-
 /// Prints the outline of a job with this command line.
 pub(crate) fn print_outline(name: &str, command: &Command) -> ExitCode {
     let engine = env!("CARGO_PKG_VERSION").into();
-    print_answer(MARK, &Outline { name: name.into(), engine, options: JobOption::all(command) })
+    print_answer(&Outline { name: name.into(), engine, options: JobOption::all(command) })
 }
 
 #[cfg(test)]
@@ -151,7 +142,9 @@ mod tests {
 
     #[test]
     fn a_form_can_be_made_of_the_options() {
-        let options = JobOption::all(&replace_rows::add_option(Job::command()));
+        let options = JobOption::all(&crate::job::options::with_room::<replace_rows::ReplaceRows>(
+            Job::command(),
+        ));
         let own: Vec<_> = options.iter().filter(|it| !it.runtime).collect();
         let names: Vec<_> = own.iter().map(|it| it.option.as_deref()).collect();
         assert_eq!(names, [None, Some("--out"), Some("-c"), Some("--exact")]);

@@ -262,7 +262,7 @@ fn a_job_tells_which_files_it_reads_and_who_knows_their_blocks() {
     let mut asked = command(&room, &arguments, "60");
     asked.env("GEAR_DESCRIBE", "input").env("HADOOP_CONF_DIR", place.services.hadoop());
     let said = room.start_command(asked).wait().ok().out;
-    let line = said.lines().find_map(|line| line.strip_prefix("gear-input: "));
+    let line = said.lines().find_map(|line| line.strip_prefix("gear-description: "));
     let files: Value = serde_json::from_str(line.expect("it is told")).expect("it is JSON");
     let paths = ["in/long.txt", "in/short.txt"].map(|name| place.path(name));
     assert_eq!([&files[0]["path"], &files[1]["path"]], paths.each_ref());

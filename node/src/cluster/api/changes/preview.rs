@@ -298,7 +298,7 @@ mod tests {
         let api = api(&double, Access::everybody(), None);
         let binary = shell(&double);
         // This is what the present version answers when it is asked which state it cannot read.
-        let present = ["-c", r#"echo 'gear-misfits: {"count": "it has another type"}'"#];
+        let present = ["-c", r#"echo 'gear-description: {"count": "it has another type"}'"#];
         let arguments = present.map(str::to_owned).to_vec();
         keep_job(&api, binary, &present, &[("count", 2), ("seen", 2)]);
         let before = api.describer().describe(binary, &arguments).await.expect("it is known");

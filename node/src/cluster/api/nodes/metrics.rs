@@ -53,7 +53,6 @@ async fn scrape_within(api: &Api, most: Duration) -> Scrape {
     };
     // A late answer does not take the earlier ones with it.
     let _ = timeout(most, asking).await;
-    api.0.metrics.set_nodes_wanted(wanted.and_then(|it| it.nodes_wanted));
     let mut summaries = Vec::new();
     if let Some((all, false)) = apps {
         let current = current(&all);
@@ -64,6 +63,7 @@ async fn scrape_within(api: &Api, most: Duration) -> Scrape {
     Scrape {
         cluster,
         apps: summaries,
+        nodes_wanted: wanted.and_then(|it| it.nodes_wanted),
         nodes: backend.nodes(),
         processes: backend.processes(),
         turned_away: backend.turned_away(),
