@@ -119,6 +119,7 @@ export type AppWhy = {
 export type Applied = {
   action: ApplyAction;
   app: Submitted;
+  changed_input: string | null;
   differences: string[];
   preview: ChangePreview | null;
 };

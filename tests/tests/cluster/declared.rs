@@ -86,6 +86,21 @@ fn an_app_that_has_finished_needs_no_other_size() {
 }
 
 #[test]
+fn the_results_of_an_app_that_has_finished_are_not_taken_for_those_of_new_input() {
+    let cluster = Cluster::start(NODE, 1, 1);
+    let [input, out] = ["in", "out"].map(|it| cluster.path(it).display().to_string());
+    fs::create_dir(&input).expect("there is room");
+    fs::write(format!("{input}/a"), "1\n").expect("there is room");
+    let job = ["--wait", HOSTILE, "--", "--case=splits", "--path", &input, "--out", &out];
+    says(run(&cluster, "apply", &job), "is being submitted");
+    says(run(&cluster, "apply", &job), "is unchanged");
+    fs::write(format!("{input}/b"), "2\n").expect("there is room");
+    run(&cluster, "apply", &job).refused(&["in/b` is new", "gear-node submit"]);
+    let declared = run(&cluster, "apply", &job[1..]).ok();
+    assert!(declared.err.contains("in/b` is new"), "{declared:?}");
+}
+
+#[test]
 fn an_app_fails_whose_results_lack_records_that_it_has_refused() {
     let cluster = Cluster::start(NODE, 1, 1);
     let out = cluster.path("out").display().to_string();

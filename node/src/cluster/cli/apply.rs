@@ -44,6 +44,18 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
     if let Some(preview) = applied.preview.filter(|it| !it.problems.is_empty()) {
         return Err(CliError::Failed(preview.problems.join("\n")));
     }
+    if let Some(changes) = &applied.changed_input {
+        let stale = format!(
+            "`{}` has finished, and its input has changed since then: {changes}. The app does not \
+             read that: `gear-node submit` runs the job from the beginning",
+            applied.app.name
+        );
+        // Without `--wait`, the user asks for an app and not for its results.
+        if what.app.wait {
+            return Err(CliError::Failed(stale));
+        }
+        crate::runtime::print::tell(format_args!("gear-node: {stale}"));
+    }
     if what.dry_run || what.no_wait {
         return Ok(());
     }

@@ -18,14 +18,14 @@ use super::children::ProcessGroup;
 use super::environment::{chosen, environment};
 use crate::cluster::types::REQUEST_TIME_MAX;
 use crate::job::process::question::{ANSWER_PREFIX, DESCRIBE};
-use crate::job::process::{Description, InputFile, JobQuestion, Outline};
+use crate::job::process::{Description, FinishedLog, InputFile, JobQuestion, Outline};
 
 /// Time limit for a description: the binary only builds the job's graph. It ends before the request
 /// does, so that the client gets the reason.
 pub(crate) const DESCRIBE_TIMEOUT: Duration =
     REQUEST_TIME_MAX.saturating_sub(Duration::from_secs(5));
-/// Time limit for a look at the job's output. The request that submits the job also waits for it.
-const OUTPUT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for a look at the job's input or output, for which the user's request also waits.
+const LOOK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of bytes that are read of a binary's output: a graph has at most a thousand
 /// processors.
 const DESCRIPTION_BYTES_MAX: u64 = 4 * 1_024 * 1_024;
@@ -126,6 +126,17 @@ pub(crate) async fn output_obstacle(binary: &Path, arguments: &[String]) -> Opti
     ask(JobQuestion::Obstacle, binary, arguments, String::new()).await.flatten()
 }
 
+/// Runs a binary, to find out how the input of its job has changed since the job has finished. None
+/// if it is the same, or if the binary gives no answer.
+pub(crate) async fn changed_input(
+    binary: &Path,
+    arguments: &[String],
+    log: &FinishedLog,
+) -> Option<String> {
+    let log = serde_json::to_string(log).expect("it is plain data");
+    ask(JobQuestion::ChangedInput, binary, arguments, log).await.flatten()
+}
+
 /// Runs a binary, to find out which files on HDFS its job reads: the largest ones. Empty if the
 /// binary gives no answer.
 pub(crate) async fn input_files(binary: &Path, arguments: &[String]) -> Vec<InputFile> {
@@ -157,7 +168,9 @@ fn command(question: JobQuestion, binary: &Path, arguments: &[String]) -> Comman
     match question {
         JobQuestion::Outline => &mut command,
         // These look at files, for which they need the variables of the app's processes.
-        JobQuestion::Obstacle | JobQuestion::Input => command.envs(environment()),
+        JobQuestion::Obstacle | JobQuestion::Input | JobQuestion::ChangedInput => {
+            command.envs(environment())
+        }
         JobQuestion::Description | JobQuestion::Streams | JobQuestion::Misfits => {
             command.envs(chosen())
         }
@@ -173,7 +186,8 @@ async fn ask<T: DeserializeOwned>(
     arguments: &[String],
     input: String,
 ) -> Option<T> {
-    let most = if question == JobQuestion::Obstacle { OUTPUT_TIMEOUT } else { DESCRIBE_TIMEOUT };
+    let is_short = matches!(question, JobQuestion::Obstacle | JobQuestion::ChangedInput);
+    let most = if is_short { LOOK_TIMEOUT } else { DESCRIBE_TIMEOUT };
     let (_, out, _) = answer(command(question, binary, arguments), input, most).await.ok()?;
     let line = out.lines().find_map(|line| line.strip_prefix(ANSWER_PREFIX))?;
     serde_json::from_str(line).ok()

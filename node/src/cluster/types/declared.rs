@@ -47,6 +47,8 @@ pub(crate) struct Applied {
     pub(crate) differences: Vec<String>,
     /// The app that runs from now on. In a dry run it is the present one, or has the number 0.
     pub(crate) app: Submitted,
+    /// How the input has changed since the app has finished. Its results lack these changes.
+    pub(crate) changed_input: Option<String>,
     /// What another version would do; only in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) preview: Option<ChangePreview>,

@@ -1,6 +1,7 @@
 //! A job's program as a process of a cluster: it describes its job, or runs a part of it.
 
 pub(crate) mod describe;
+mod finished;
 pub(crate) mod input;
 mod machine;
 pub(crate) mod outline;
@@ -15,6 +16,8 @@ pub(crate) mod watchdog;
 #[cfg(feature = "server")]
 pub(crate) use describe::Description;
 pub(crate) use describe::answer;
+#[cfg(feature = "server")]
+pub(crate) use finished::FinishedLog;
 #[cfg(feature = "server")]
 pub(crate) use input::InputFile;
 pub(crate) use outline::print_outline;

@@ -30,6 +30,8 @@ pub(crate) enum JobQuestion {
     /// Which state of another version it cannot read, and why. Standard input has what that
     /// version says of its state.
     Misfits,
+    /// How its input has changed since it has finished. Standard input has its commit log.
+    ChangedInput,
 }
 
 impl JobQuestion {
@@ -42,13 +44,21 @@ impl JobQuestion {
             Self::Input => "input",
             Self::Streams => "streams",
             Self::Misfits => "state",
+            Self::ChangedInput => "changes",
         }
     }
 
     /// The question that this process was started to answer.
     pub(crate) fn asked() -> Option<Self> {
         let asked = std::env::var_os(DESCRIBE)?;
-        let others = [Self::Outline, Self::Obstacle, Self::Input, Self::Streams, Self::Misfits];
+        let others = [
+            Self::Outline,
+            Self::Obstacle,
+            Self::Input,
+            Self::Streams,
+            Self::Misfits,
+            Self::ChangedInput,
+        ];
         Some(others.into_iter().find(|it| asked == it.name()).unwrap_or(Self::Description))
     }
 }

@@ -10,9 +10,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::binaries;
 use crate::cluster::api::{Backend, Digest};
-use crate::cluster::supervisor::{input_files, misfits, output_obstacle, streams};
+use crate::cluster::supervisor::{changed_input, input_files, misfits, output_obstacle, streams};
 use crate::cluster::types::errors::{Code, Problem};
-use crate::job::process::{Description, InputFile, Outline};
+use crate::job::process::{Description, FinishedLog, InputFile, Outline};
 
 /// How many binaries run at once to describe their jobs: each is a process.
 const AT_ONCE: usize = 2;
@@ -141,6 +141,14 @@ impl Describer {
     ) -> Option<String> {
         let (path, _turn) = self.turn(digest).await.ok()?;
         output_obstacle(&path, arguments).await
+    }
+
+    /// How the input of an app has changed since its job has finished, as far as this node can see.
+    /// None if the job has not finished.
+    pub(crate) async fn changed_input(&self, spec: &AppSpec) -> Option<String> {
+        let log = FinishedLog::read(&*self.backend.checkpoints().app(&spec.state)).await.ok()??;
+        let (path, _turn) = self.turn(Digest::from_bytes(&spec.binary)?).await.ok()?;
+        changed_input(&path, &spec.arguments, &log).await
     }
 
     /// The files on HDFS that the job of an app reads. Empty if they are not known.

@@ -256,7 +256,7 @@ pub(crate) async fn make_ready(
 }
 
 /// Whether executors of an app could run on this node, so that they would see the same files.
-fn runs_here(spec: &AppSpec, cluster: &ClusterStatus, node: NodeId) -> bool {
+pub(crate) fn runs_here(spec: &AppSpec, cluster: &ClusterStatus, node: NodeId) -> bool {
     // Just after a cluster has started, the masters know no worker, and this node may become one.
     cluster.workers.is_empty()
         || cluster.workers.get(&node).is_some_and(|worker| may_run_on(spec, worker))

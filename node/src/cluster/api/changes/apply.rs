@@ -7,7 +7,7 @@
 use axum::extract::State;
 use axum::{Extension, Json};
 use gear_core::change::{Declaration, DeclaredChange, Reconciliation, Versions};
-use gear_core::control::AppStatus;
+use gear_core::control::{AppSpec, AppStatus};
 
 use super::preview::preview_of;
 use super::scaling::as_scaled;
@@ -19,7 +19,7 @@ use crate::cluster::api::http::extract::{Forwarded, Json as Body};
 use crate::cluster::api::nodes::incidents::Replaced;
 use crate::cluster::api::{Api, precedence};
 use crate::cluster::types::errors::{Code, Problem};
-use crate::cluster::types::{Applied, ApplyAction, ApplyRequest, SubmitRequest, Submitted};
+use crate::cluster::types::{Applied, ApplyAction, ApplyRequest, SubmitRequest};
 
 /// Makes an app what the request declares, by its name. It is harmless to repeat the request. What
 /// is left out gets its default, but the parallelism, the executors and their memory stay.
@@ -34,11 +34,11 @@ pub(crate) async fn apply(
     let number = present.as_ref().map(|it| it.app);
     let unchanged = |action| {
         let app = submitted(number.unwrap_or_default().0, &spec.name, &job);
-        Applied { action, differences: Vec::new(), app, preview: None }
+        Applied { action, differences: Vec::new(), app, changed_input: None, preview: None }
     };
     let applied = match present.clone() {
         Some(app) => replace(&api, &request, app, &all, unchanged(ApplyAction::Nothing)).await,
-        None => start(&api, &request, unchanged(ApplyAction::Submit)).await,
+        None => start(&api, &request, &spec, unchanged(ApplyAction::Submit)).await,
     };
     let applied = match applied {
         Err(problem) if problem.code == Code::ScalingUnderWay => unchanged(ApplyAction::Wait),
@@ -72,22 +72,39 @@ async fn find(api: &Api, name: &str) -> Result<(Option<AppStatus>, Vec<AppStatus
 }
 
 /// Submits an app that the masters do not know.
-async fn start(api: &Api, request: &ApplyRequest, applied: Applied) -> Result<Applied, Problem> {
+async fn start(
+    api: &Api,
+    request: &ApplyRequest,
+    spec: &AppSpec,
+    applied: Applied,
+) -> Result<Applied, Problem> {
     let ApplyRequest { app, continues, dry_run } = request;
     let state = match continues {
         Some(before) => StateFolder::Of(Box::new(submit::continued(api, before).await?)),
         None => declared_state(api, &applied.app.name, app.from.as_deref()).await?,
     };
-    let (action, from) = match state {
-        StateFolder::Of(_) => (ApplyAction::Resume, None),
-        _ => (ApplyAction::Submit, app.from.clone()),
+    let (action, from, changed_input) = match &state {
+        StateFolder::Of(before) => {
+            let spec = AppSpec { state: before.state.clone(), ..spec.clone() };
+            (ApplyAction::Resume, None, changed_input(api, &spec).await?)
+        }
+        _ => (ApplyAction::Submit, app.from.clone(), None),
     };
     let request = SubmitRequest { from, ..app.clone() };
     let app = match dry_run {
         true => submit::preview(api, request, state).await?,
         false => submit::start(api, None, request, state).await?,
     };
-    Ok(Applied { action, app, ..applied })
+    Ok(Applied { action, app, changed_input, ..applied })
+}
+
+/// How the input of an app has changed since it has finished. A node that cannot run the app may
+/// see other files, so it does not judge them.
+async fn changed_input(api: &Api, spec: &AppSpec) -> Result<Option<String>, Problem> {
+    if !submit::runs_here(spec, &api.cluster().await?, api.backend().here().node) {
+        return Ok(None);
+    }
+    Ok(api.describer().changed_input(spec).await)
 }
 
 /// Replaces an app by the declared version, unless it runs that already.
@@ -114,10 +131,8 @@ async fn replace(
             Reconciliation::Change(kind, asked, differences) => (kind, asked, differences),
             Reconciliation::Nothing if app.outcome.is_none() => return Ok(applied),
             Reconciliation::Nothing => {
-                let note = "it has finished, and reads no input that has come since: `gear-node \
-                            submit` runs the job from the beginning";
-                let app = Submitted { note: note.into(), ..applied.app };
-                return Ok(Applied { app, ..applied });
+                let changed_input = changed_input(api, &app.spec).await?;
+                return Ok(Applied { changed_input, ..applied });
             }
             _ => return Ok(Applied { action: ApplyAction::Wait, ..applied }),
         };
@@ -131,5 +146,5 @@ async fn replace(
         return Ok(Applied { action, differences, preview, ..applied });
     }
     let app = change(api, None, app, &asked, Forwarded(false)).await?.0;
-    Ok(Applied { action, differences, app, preview: None })
+    Ok(Applied { action, differences, app, ..applied })
 }
