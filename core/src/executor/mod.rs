@@ -247,10 +247,11 @@ impl<F: Faults> Executor<F> {
         let pauses = self.is_paused();
         let figures = self.tasks.iter_mut().filter(|_| !pauses).map(|there| {
             let figures = there.task.figures();
-            let mut connector = there.task.connector_figures();
-            there.metrics.iter().for_each(|own| own.report(&mut connector));
+            let connector = there.task.connector_figures();
+            let own = there.metrics.as_ref().map(|it| it.report()).unwrap_or_default();
             let info = there.task.info();
-            (info.task, TaskFigures::new(info.uid.clone(), there.attempt, figures, connector))
+            let figures = TaskFigures::new(info.uid.clone(), there.attempt, figures, connector);
+            (info.task, TaskFigures { busy: there.task.busy_time(), own, ..figures })
         });
         figures.collect_map()
     }

@@ -9,7 +9,6 @@ use alloc::vec::Vec;
 
 use super::complaints::{AppComplaints, StoreWait};
 use super::control::ControlLines;
-use super::figures::{AppFigures, AuditFigures, ProcessFigures};
 use super::links::PeerLinks;
 use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::sockets::{ConnectionEvent, LocalIdentity, SocketTable};
@@ -28,6 +27,7 @@ use crate::limits::{GRACE, PROGRESS_EPOCHS, SUCCESSOR_INTERVAL};
 use crate::link::handshake::{ConnectionPurpose, Refusal};
 use crate::link::{Link, LinkEvent};
 use crate::message::{Input, Message};
+use crate::metrics::{AppFigures, AuditFigures, ProcessFigures};
 use crate::request::{Level, Notice, Place};
 use crate::task::World;
 use crate::time::Time;

@@ -7,10 +7,10 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::figures::{AppFigures, ProcessFigures};
 use crate::app::QuarantineResult;
 use crate::control::{Address, ClientRequest, Reason, Reply};
 use crate::id::{Epoch, NodeId, RequestId};
+use crate::metrics::{AppFigures, ProcessFigures};
 use crate::tail::TailRecord;
 use crate::task::QuarantineGroup;
 

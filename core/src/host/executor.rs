@@ -8,13 +8,11 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::complaints::{FolderWaits, StoreWaits};
-use super::figures::{ProcessFigures, SAMPLED};
 use super::links::PeerLinks;
 use super::lost::LostExecutors;
 use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::sockets::{ConnectionEvent, LocalIdentity, SocketTable};
 use super::{Fault, Faults};
-use crate::api::ConnectorFigure;
 use crate::control::health::COMPLAINTS_MAX;
 use crate::control::{Address, LaunchOrder, Peer, Role};
 use crate::effect::Effect;
@@ -26,7 +24,7 @@ use crate::link::handshake::{
 };
 use crate::link::{Link, LinkEvent};
 use crate::message::{Input, Message};
-use crate::metrics::{EXECUTOR_BUSY, Stopwatch};
+use crate::metrics::{ExecutorSample, ProcessFigures, Stopwatch};
 use crate::request::{Level, Notice, Place};
 use crate::task::World;
 use crate::time::Time;
@@ -151,16 +149,12 @@ impl<F: Faults> ExecutorProcess<F> {
 
     fn figures(&mut self, now: Time) -> ProcessFigures {
         let (mut tasks, links) = (self.executor.task_figures(), self.links.figures());
-        let (sampled, busy) = (now.since(Time::ZERO), self.busy.total_until(now));
+        let (at, executor_busy) = (now.since(Time::ZERO), self.busy.total_until(now));
         for task in self.executor.tasks() {
             let Some(figures) = tasks.get_mut(&task.id()) else { continue };
-            let waited = task.waited(now);
-            for (name, time) in
-                [(SAMPLED, sampled), (EXECUTOR_BUSY, busy)].into_iter().chain(waited)
-            {
-                let (name, value) = (name.into(), time.as_micros() as u64);
-                figures.connector.push(ConnectorFigure { name, of: String::new(), value });
-            }
+            let starved = task.starved_time(now);
+            figures.sample = Some(ExecutorSample { at, executor_busy, starved });
+            figures.connector.extend(task.service_figures(now));
         }
         ProcessFigures { tasks, links }
     }

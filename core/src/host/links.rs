@@ -7,7 +7,6 @@ use alloc::vec::Vec;
 use super::Faults;
 use super::complaints::PeerWait;
 use super::control::ControlLines;
-use super::figures::{AuditFigures, LinkFigures};
 use super::process::ProcessEffect;
 use super::sockets::{CloseCause, LocalIdentity, SocketTable};
 use crate::backoff::Backoff;
@@ -19,6 +18,7 @@ use crate::limits::{BUSY_MAX, GRACE, HANGS_AFTER, HEARTBEAT_INTERVAL, TRANSMIT_B
 use crate::link::handshake::{ConnectionPurpose, Hello, Refusal};
 use crate::link::{Link, LinkConfig, LinkEvent, LostReason};
 use crate::message::Message;
+use crate::metrics::{AuditFigures, LinkFigures};
 use crate::request::{Level, Notice};
 use crate::time::{Duration, Time};
 

@@ -25,4 +25,3 @@ pub use read_ahead::ReadAhead;
 pub use watchdog::PulseProcess;
 
 pub use crate::fault::{Fault, Faults, NoFaults, Rare};
-pub use crate::metrics as figures;

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use held::{HeldBy, HeldWindow, held_windows};
 pub use latency::{LATENCY_BOUNDS, Latency};
+use own::OwnReport;
 pub(crate) use stopwatch::Stopwatch;
 
 use crate::api::ConnectorFigure;
@@ -22,14 +23,8 @@ use crate::control::{AppOutcome, Peer};
 use crate::id::{AppId, AppTerm, Attempt, Epoch, ExecutorId, ProcessorId, TaskId};
 use crate::time::{Duration, EventTime};
 
-/// The name under which [`TaskFigures::connector`] has [`TaskFigures::busy`].
-pub const BUSY: &str = "busy_microseconds";
-/// The name under which [`TaskFigures::connector`] has [`TaskFigures::sampled`], as for [`BUSY`].
-pub const SAMPLED: &str = "sampled_microseconds";
-/// The time for which the executor of a task has not been idle. Unlike [`BUSY`], it includes links.
-pub const EXECUTOR_BUSY: &str = "executor_busy_microseconds";
-/// The time for which a source has waited for input.
-pub const STARVED: &str = "starved_microseconds";
+// The manual documents these names as values of the label `figure` of `gear_connector`.
+
 /// The time for which an operator has used all requests that it may send to its service at once.
 pub(crate) const REQUESTS_BUSY: &str = "requests_busy_microseconds";
 /// The mean time that its last records have waited for their responses.
@@ -152,8 +147,26 @@ pub struct TaskFigures {
     pub ended: bool,
     /// It reads from outside.
     pub is_source: bool,
+    /// The time that it has spent in its time slices: in its operators, its connector and its
+    /// snapshots, also while one of their calls waits. None if its driver has no clock.
+    pub busy: Option<Duration>,
+    /// What only the executors of a cluster measure.
+    pub sample: Option<ExecutorSample>,
+    /// The metrics that the functions of the job have recorded.
+    pub own: OwnReport,
     /// The metrics of its connector.
     pub connector: Vec<ConnectorFigure>,
+}
+
+/// The times that an executor adds to the metrics of a task when it reports them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExecutorSample {
+    /// When the metrics were read, on the monotonic clock of the executor.
+    pub at: Duration,
+    /// The time for which the executor has not been idle, with the work for its links.
+    pub executor_busy: Duration,
+    /// The time for which the task has waited for input, if it is a source.
+    pub starved: Duration,
 }
 
 impl TaskFigures {
@@ -187,14 +200,8 @@ impl TaskFigures {
             ended: figures.ended,
             is_source: figures.is_source,
             connector,
+            ..Self::default()
         }
-    }
-
-    /// The time that the task has spent in its time slices: in its operators, its connector and its
-    /// snapshots, also while one of their calls waits. Tasks that share a thread share its time.
-    #[must_use]
-    pub fn busy(&self) -> Option<Duration> {
-        self.sum_of(BUSY).map(Duration::from_micros)
     }
 
     /// The sum of the metrics with this name in [`Self::connector`]; none without any.
@@ -202,13 +209,6 @@ impl TaskFigures {
     pub fn sum_of(&self, name: &str) -> Option<u64> {
         let named = self.connector.iter().filter(|figure| figure.name == name);
         named.map(|figure| figure.value).reduce(u64::saturating_add)
-    }
-
-    /// When these metrics were read, on the monotonic clock of the task's process. Only the
-    /// executors of a cluster say so.
-    #[must_use]
-    pub fn sampled(&self) -> Option<Duration> {
-        self.sum_of(SAMPLED).map(Duration::from_micros)
     }
 
     /// True if the task holds back no event time, because all of its partitions or inputs are idle.

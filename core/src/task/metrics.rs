@@ -11,7 +11,7 @@ use crate::effect::Effect;
 use crate::fault::Faults;
 use crate::flow::chain::push::{Guard, guarded};
 use crate::flow::outputs::dead_letters::DeadLetters;
-use crate::metrics::{BUSY, Figures, STARVED};
+use crate::metrics::Figures;
 use crate::request::{Level, Notice};
 use crate::tail::TailRecord;
 use crate::time::{Duration, Time};
@@ -32,10 +32,6 @@ impl<F: Faults> Task<F> {
     /// The metrics of its connector, behind those of the partitions' event time.
     pub fn connector_figures(&mut self) -> Vec<ConnectorFigure> {
         let mut figures = self.logic.clock_figures();
-        if let Some(steps) = self.steps {
-            let value = u64::try_from(steps.busy.as_micros()).unwrap_or(u64::MAX);
-            figures.push(ConnectorFigure { name: BUSY.into(), of: String::new(), value });
-        }
         if self.logic.outputs().is_loaded() || self.follows() {
             figures.push(ConnectorFigure { name: IDLE.into(), of: String::new(), value: 1 });
         }
@@ -45,10 +41,23 @@ impl<F: Faults> Task<F> {
         figures
     }
 
-    /// How long a source has waited for input, or an operator for its service, as metrics.
-    pub(crate) fn waited(&self, now: Time) -> impl Iterator<Item = (&'static str, Duration)> {
-        let starved = self.is_source.then(|| (STARVED, self.starved.total_until(now)));
-        starved.into_iter().chain(self.logic.service_times(now).into_iter().flatten())
+    /// The time that it has spent in its time slices; none if its driver has no clock.
+    pub(crate) fn busy_time(&self) -> Option<Duration> {
+        self.steps.map(|steps| steps.busy)
+    }
+
+    /// How long a source has waited for input.
+    pub(crate) fn starved_time(&self, now: Time) -> Duration {
+        self.starved.total_until(now)
+    }
+
+    /// The times of an operator's service, as metrics.
+    pub(crate) fn service_figures(&self, now: Time) -> impl Iterator<Item = ConnectorFigure> {
+        self.logic.service_times(now).into_iter().flatten().map(|(name, time)| ConnectorFigure {
+            name: name.into(),
+            of: String::new(),
+            value: time.as_micros() as u64,
+        })
     }
 
     /// Bytes of state, of the batches that wait at the inputs, and of the outputs' buffers.

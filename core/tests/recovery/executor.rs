@@ -260,7 +260,7 @@ fn the_time_of_a_turn_counts_for_the_task_that_took_it() {
     let mut rig = Rig::of(app.finish().expect("a job"), Pause::default());
     rig.place(1, 1, [0, 1, 2].map(|processor| (task(processor, 0), HERE)).into());
     rig.run(1);
-    assert!(rig.executor.task_figures().values().all(|it| it.busy().is_none()), "no clock");
+    assert!(rig.executor.task_figures().values().all(|it| it.busy.is_none()), "no clock");
     let mut files = NoFiles;
     let mut world = World { now: rig.now, wall: WallTime(0), files: &mut files, guard: &mut guard };
     for _ in 0..200 {
@@ -268,7 +268,7 @@ fn the_time_of_a_turn_counts_for_the_task_that_took_it() {
     }
     let figures = rig.executor.task_figures();
     let records = figures[&task(1, 0)].records_in;
-    let busy = figures.values().map(|it| it.busy().map(|busy| busy.as_micros() as u64));
+    let busy = figures.values().map(|it| it.busy.map(|busy| busy.as_micros() as u64));
     assert!(records > 0);
     assert_eq!(busy.collect::<Vec<_>>(), [Some(0), Some(700 * records), Some(0)]);
     assert_eq!(world.wall, WallTime(700 * records as i64));

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use gear_core::dag::Edge;
-use gear_core::host::figures::AppFigures;
 use gear_core::id::AppId;
+use gear_core::metrics::AppFigures;
 use serde::Serialize;
 
 use super::activity::{AppLive, AppMetrics, AppWhy, Recorder, TaskInfo};

@@ -16,7 +16,7 @@ use crate::dag::Partitioner;
 use crate::fault::{Fault, Faults};
 use crate::id::{ExecutorId, ProcessorId, TaskId};
 use crate::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, REQUESTS_BUSY, WAITING_RECORDS};
-use crate::metrics::{BUSY, EXECUTOR_BUSY, SAMPLED, STARVED, STATE_WAITED};
+use crate::metrics::{ExecutorSample, STATE_WAITED};
 use crate::metrics::{ProcessFigures, RESPONSE_TIME, SERVICE_SILENCE, TaskFigures};
 use crate::time::Time;
 
@@ -45,6 +45,10 @@ struct ReportInterval {
     last: Option<TaskFigures>,
 }
 
+fn sample_of(task: &TaskFigures) -> ExecutorSample {
+    task.sample.unwrap_or_default()
+}
+
 impl ReportInterval {
     fn last(&self) -> &TaskFigures {
         self.last.as_ref().unwrap_or(&self.first)
@@ -54,12 +58,17 @@ impl ReportInterval {
     fn rate(&self, counter: impl Fn(&TaskFigures) -> u64) -> f64 {
         let rise =
             |of: &dyn Fn(&TaskFigures) -> u64| of(self.last()).saturating_sub(of(&self.first));
-        rise(&counter) as f64 / rise(&|it| it.sum_of(SAMPLED).unwrap_or(0)).max(1) as f64
+        rise(&counter) as f64 / rise(&|it| sample_of(it).at.as_micros() as u64).max(1) as f64
     }
 
     /// The share of the time that a metric has counted.
     fn share(&self, name: &str) -> f64 {
         self.rate(|it| it.sum_of(name).unwrap_or(0)).min(1.0)
+    }
+
+    /// The share of the time by which a task's time has risen.
+    fn time_share(&self, time: impl Fn(&TaskFigures) -> core::time::Duration) -> f64 {
+        self.rate(|it| time(it).as_micros() as u64).min(1.0)
     }
 
     /// The present value of a metric.
@@ -91,7 +100,7 @@ impl ReportInterval {
     }
 
     fn is_blocked(&self) -> bool {
-        self.rate(|it| it.blocked.as_micros() as u64) > BLOCKED_MAX
+        self.time_share(|it| it.blocked) > BLOCKED_MAX
     }
 
     /// How sure it is that this task waits for something outside; 0 if it does not.
@@ -214,10 +223,10 @@ impl LoadSampler {
                 let Some(task) = self.0.get(&id) else { continue };
                 *rate = task.throughput();
                 let asking = task.share(REQUESTS_BUSY);
-                sum.busy += task.share(BUSY).max(asking);
+                sum.busy += task.time_share(|it| it.busy.unwrap_or_default()).max(asking);
                 if let Some(executor) = app.tasks.placement.get(&id) {
                     let most = busy.entry(*executor).or_default();
-                    *most = most.max(task.share(EXECUTOR_BUSY)).max(asking);
+                    *most = most.max(task.time_share(|it| sample_of(it).executor_busy)).max(asking);
                 }
                 load.is_cold |= task.is_cold();
                 let figures = task.last().connector.iter();
@@ -269,7 +278,7 @@ impl LoadSampler {
 fn source_load(uid: &str, tasks: &[&ReportInterval]) -> InputLoad {
     let mut input = InputLoad { uid: uid.into(), lag: Some(0.0), ..InputLoad::default() };
     for task in tasks {
-        let is_pressed = task.share(STARVED) < STARVED_MIN;
+        let is_pressed = task.time_share(|it| sample_of(it).starved) < STARVED_MIN;
         let lag = task.last().sum_of(LAG_RECORDS).or((!is_pressed).then_some(0));
         input.lag = input.lag.zip(lag).map(|(sum, lag)| sum + lag as f64);
         input.is_pressed |= is_pressed;

@@ -18,7 +18,7 @@ use arrayvec::ArrayVec;
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
-pub use report::{Buckets, Series, SeriesValue, is_own, own_series, refused_values};
+pub use report::{Buckets, OwnReport, Series, SeriesValue, own_series};
 
 /// The most series of a task. A label with a value for each user would fill any memory.
 const TASK_SERIES_MAX: usize = 2_000;

@@ -1,22 +1,28 @@
-//! How the series of a task travel: among the metrics of its connector, which peers of earlier
-//! builds pass on although they do not know them.
-//!
-//! The name of a figure is `own KIND NAME`. Its `of` has a line `LABEL=VALUE` for each label. A
-//! number that need not be whole is sent as its bits.
+//! The series of a task as it reports them, and their sums over tasks.
 
 use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::{MetricValue, OwnMetrics, is_label, is_name, pairs};
-use crate::api::ConnectorFigure;
+use serde::{Deserialize, Serialize};
 
-const OWN: &str = "own ";
-const REFUSED: &str = "own refused";
+use super::{MetricEntry, MetricValue, OwnMetrics, is_label, is_name, pairs};
+use crate::collect::CollectMap;
+
+/// What the functions of a job have recorded in one task.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct OwnReport {
+    /// Its series, in no order.
+    pub series: Vec<Series>,
+    /// How many values the task has left out.
+    pub refused: u64,
+}
+
+// A task refuses NaN, so each report that it makes equals itself.
+impl Eq for OwnReport {}
 
 /// A counter, gauge or histogram of a job, with one value for each of its labels.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Series {
     /// The name of the metric, as the job has written it.
@@ -28,7 +34,7 @@ pub struct Series {
 }
 
 /// What a series has recorded.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SeriesValue {
     /// The sum of what was added.
@@ -40,7 +46,7 @@ pub enum SeriesValue {
 }
 
 /// The values of a histogram.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Buckets {
     /// Each upper bound, with the number of values up to it and above the bound before. The last
@@ -92,77 +98,36 @@ impl SeriesValue {
 }
 
 impl OwnMetrics {
-    /// Appends the series to the metrics of a task's connector.
-    pub(crate) fn report(&self, out: &mut Vec<ConnectorFigure>) {
-        for entry in &self.entries {
-            let line = |(label, value): (&str, &str)| {
-                format!("{label}={}\n", value.replace(char::is_control, "\u{fffd}"))
-            };
-            let labels: String = pairs(&entry.labels).map(line).collect();
-            let mut put = |kind: &str, of: String, value: u64| {
-                out.push(ConnectorFigure {
-                    name: format!("{OWN}{kind} {}", entry.name),
-                    of,
-                    value,
-                });
-            };
-            match &entry.value {
-                MetricValue::Counter(count) => put("counter", labels, *count),
-                MetricValue::Gauge(value) => put("gauge", labels, value.to_bits()),
-                MetricValue::Histogram { bounds, counts, sum } => {
-                    for (bound, count) in bounds.iter().chain([&f64::INFINITY]).zip(counts) {
-                        put("bucket", format!("{labels}le={bound}\n"), *count);
-                    }
-                    put("sum", labels, sum.to_bits());
-                }
-            }
-        }
-        if self.refused > 0 {
-            let (name, of) = (REFUSED.to_string(), String::new());
-            out.push(ConnectorFigure { name, of, value: self.refused });
-        }
+    /// Its series at this moment.
+    #[must_use]
+    pub fn report(&self) -> OwnReport {
+        OwnReport { series: self.entries.iter().map(series).collect(), refused: self.refused }
     }
 }
 
-/// True for a figure that belongs to the job's own metrics.
-#[must_use]
-pub fn is_own(figure: &ConnectorFigure) -> bool {
-    figure.name.starts_with(OWN)
-}
-
-/// How many values the tasks with these figures have left out.
-pub fn refused_values<'a>(figures: impl IntoIterator<Item = &'a ConnectorFigure>) -> u64 {
-    let refused = figures.into_iter().filter(|figure| figure.name == REFUSED);
-    refused.fold(0, |all, figure| all.saturating_add(figure.value))
-}
-
-/// The series among these figures, in the order of their names and labels. Those of several tasks
-/// are added up. What is malformed is left out.
-pub fn own_series<'a>(figures: impl IntoIterator<Item = &'a ConnectorFigure>) -> Vec<Series> {
-    let mut all = BTreeMap::<_, SeriesValue>::new();
-    for Series { name, labels, value } in figures.into_iter().filter_map(decode) {
-        all.entry((name, labels)).and_modify(|sum| sum.add(&value)).or_insert(value);
-    }
-    all.into_iter().map(|((name, labels), value)| Series { name, labels, value }).collect()
-}
-
-/// The part of a series that one figure has.
-fn decode(figure: &ConnectorFigure) -> Option<Series> {
-    let (kind, name) = figure.name.strip_prefix(OWN)?.split_once(' ')?;
-    let label = |line: &str| line.split_once('=').map(|(name, value)| (name.into(), value.into()));
-    let mut labels: BTreeMap<String, String> =
-        figure.of.lines().map(label).collect::<Option<_>>()?;
-    let number = f64::from_bits(figure.value);
-    let value = match kind {
-        "counter" => SeriesValue::Counter(figure.value),
-        "gauge" => SeriesValue::Gauge(number),
-        "sum" => SeriesValue::Histogram(Buckets { counts: Vec::new(), sum: number }),
-        "bucket" => {
-            let counts = [(labels.remove("le")?.parse().ok()?, figure.value)].into();
-            SeriesValue::Histogram(Buckets { counts, sum: 0.0 })
+fn series(entry: &MetricEntry) -> Series {
+    let label =
+        |(name, value): (&str, &str)| (name.into(), value.replace(char::is_control, "\u{fffd}"));
+    let value = match &entry.value {
+        MetricValue::Counter(count) => SeriesValue::Counter(*count),
+        MetricValue::Gauge(value) => SeriesValue::Gauge(*value),
+        MetricValue::Histogram { bounds, counts, sum } => {
+            let bounds = bounds.iter().copied().chain([f64::INFINITY]);
+            let counts = bounds.zip(counts.iter().copied()).collect();
+            SeriesValue::Histogram(Buckets { counts, sum: *sum })
         }
-        _ => return None,
     };
-    let is_valid = is_name(name) && labels.keys().all(|label| is_label(label));
-    is_valid.then(|| Series { name: name.into(), labels, value })
+    Series { name: entry.name.into(), labels: pairs(&entry.labels).map(label).collect_map(), value }
+}
+
+/// The series of these tasks, added up, in the order of their names and labels. A report comes
+/// from another process, so series with invalid names are left out.
+pub fn own_series<'a>(reports: impl IntoIterator<Item = &'a OwnReport>) -> Vec<Series> {
+    let is_valid = |it: &&Series| is_name(&it.name) && it.labels.keys().all(|it| is_label(it));
+    let mut all = BTreeMap::<_, Series>::new();
+    for series in reports.into_iter().flat_map(|it| &it.series).filter(is_valid) {
+        let sum = all.entry((&series.name, &series.labels));
+        sum.and_modify(|sum| sum.value.add(&series.value)).or_insert_with(|| series.clone());
+    }
+    all.into_values().collect()
 }

@@ -1,7 +1,6 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::api::ConnectorFigure;
 
 fn key(name: &'static str, labels: &[(&str, &str)]) -> SeriesKey {
     let mut key = SeriesKey::new(name);
@@ -9,14 +8,8 @@ fn key(name: &'static str, labels: &[(&str, &str)]) -> SeriesKey {
     key
 }
 
-fn figures(of: &OwnMetrics) -> Vec<ConnectorFigure> {
-    let mut figures = Vec::new();
-    of.report(&mut figures);
-    figures
-}
-
 fn values(of: &OwnMetrics) -> Vec<SeriesValue> {
-    own_series(&figures(of)).into_iter().map(|series| series.value).collect()
+    own_series([&of.report()]).into_iter().map(|series| series.value).collect()
 }
 
 #[test]
@@ -35,7 +28,7 @@ fn a_report_has_what_was_recorded_on_all_threads() {
     let expected =
         [SeriesValue::Counter(6), SeriesValue::Gauge(-7.5), SeriesValue::Histogram(buckets)];
     assert_eq!(values(&own), expected);
-    assert_eq!(own_series(&figures(&own))[0].labels["y"], "=\u{fffd}");
+    assert_eq!(own_series([&own.report()])[0].labels["y"], "=\u{fffd}");
     assert_eq!(own.take_warning(), None);
 }
 
@@ -49,7 +42,7 @@ fn a_full_table_goes_on_with_its_series_and_warns_once() {
     own.count(&key("first", &[]), 1);
     let values = values(&own);
     assert_eq!((values.len(), values.last()), (50, Some(&SeriesValue::Counter(2))));
-    assert_eq!(refused_values(&figures(&own)), 51);
+    assert_eq!(own.report().refused, 51);
     let warning = own.take_warning().expect("it is full");
     assert!(warning.contains("limit of 50 series") && warning.contains("`clicks` has 49"));
     assert_eq!(own.take_warning(), None);
@@ -68,7 +61,7 @@ fn a_metric_with_too_many_labels_does_not_hide_those_that_come_later() {
             own.count(&key("views", &[("user", &user)]), 1);
         }
     }
-    let all = own_series(&figures(&own));
+    let all = own_series([&own.report()]);
     let of = |name| all.iter().filter(|it| it.name == name).map(|it| &it.value).collect::<Vec<_>>();
     assert_eq!(of("bad"), [&SeriesValue::Counter(1_000)]);
     assert_eq!(of("by-kind"), [&SeriesValue::Counter(100); 10]);
@@ -97,7 +90,7 @@ fn a_wrong_value_is_left_out_with_its_reason() {
         own.observe(&key("there", &[]), &[2.0], 1.0);
         let before = values(&own);
         record(&mut own);
-        assert_eq!((values(&own), refused_values(&figures(&own))), (before, 1), "{reason}");
+        assert_eq!((values(&own), own.report().refused), (before, 1), "{reason}");
         let warning = own.take_warning().unwrap_or_default();
         assert!(warning.contains(reason), "{warning}");
     }
@@ -107,11 +100,12 @@ proptest! {
     /// A node writes these names into its answer to Prometheus as they are.
     #[test]
     fn a_report_from_anywhere_gives_only_valid_names(
-        name in "own (counter|gauge|bucket|sum) [a-c\" \n{]{0,3}",
-        of in "([a\"}]{0,2}=.?\n|le=(1|inf|NaN|x)\n|.){0,3}",
-        value: u64,
+        name in "[a-c\" \n{]{0,3}",
+        label in "[a\"}]{0,2}",
     ) {
-        for series in own_series(&[ConnectorFigure { name, of, value }]) {
+        let (labels, value) = ([(label, String::new())].into(), SeriesValue::Counter(1));
+        let report = OwnReport { series: [Series { name, labels, value }].into(), refused: 0 };
+        for series in own_series([&report]) {
             prop_assert!(series.name.bytes().all(|byte| byte.is_ascii_lowercase()));
             prop_assert!(series.labels.keys().all(|label| is_label(label)));
         }

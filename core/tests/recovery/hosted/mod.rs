@@ -9,11 +9,11 @@ use gear_core::control::{
     AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, DesiredState, ProcessId, Reply,
     Resources, Role,
 };
-use gear_core::host::figures::{AppFigures, ProcessorKind, RegionState};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId, ProcessorId, TaskId};
 use gear_core::limits::{BUSY_MAX, FILE_READ_MAX, GRACE};
 use gear_core::master::duties::TERMS_PER_APP;
+use gear_core::metrics::{AppFigures, ProcessorKind, RegionState};
 use gear_core::task::QuarantineGroup;
 use gear_core::time::Duration;
 use machine::{Machine, REFUSED};

@@ -5,10 +5,10 @@ use std::time::{Duration, SystemTime};
 use gear_core::api::ConnectorFigure;
 use gear_core::app::Stage;
 use gear_core::control::{Address, Peer, ProcessId, Role};
-use gear_core::host::figures::{
+use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, MasterTerm, ProcessorId, TaskId};
+use gear_core::metrics::{
     AppFigures, AuditFigures, EpochFigures, LinkFigures, ProcessFigures, TaskFigures,
 };
-use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, MasterTerm, ProcessorId, TaskId};
 use gear_core::task::Latency;
 use gear_core::time::EventTime;
 
@@ -222,11 +222,10 @@ fn a_query_chooses_and_adds_up() {
 fn the_reference_page_has_the_metrics_of_a_scrape() {
     let (metrics, mut scrape, mut figures) = (Metrics::new(NodeId(1)), scrape(), executor());
     let (id, task) = figures.tasks.iter_mut().next().expect("it has one");
-    let figure = |name: &str| ConnectorFigure { name: name.into(), of: String::new(), value: 1 };
     task.connector =
-        [gear_core::metrics::BUSY, gear_core::metrics::EXECUTOR_BUSY, "own refused", "lag_records"]
-            .map(figure)
-            .into();
+        vec![ConnectorFigure { name: "lag_records".into(), of: String::new(), value: 1 }];
+    (task.busy, task.sample, task.own.refused) =
+        (Some(Duration::ZERO), Some(Default::default()), 1);
     scrape.processes[1].app =
         Some(AppFigures { min_clock: Some((EventTime(1), *id)), ..app() }.into());
     scrape.processes[0].figures = Some(figures.into());

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use gear_core::control::{ProcessId, Reason};
-use gear_core::host::figures::{AppFigures, ProcessFigures};
 use gear_core::id::NodeId;
+use gear_core::metrics::{AppFigures, ProcessFigures};
 
 /// A node as gossip knows it.
 #[derive(Clone, Debug, Default, PartialEq)]

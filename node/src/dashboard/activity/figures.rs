@@ -5,11 +5,11 @@ use std::time::SystemTime;
 
 use gear_core::api::source::{IDLE_PARTITIONS, SILENT_SINCE};
 use gear_core::control::Peer;
-use gear_core::host::figures::{
+use gear_core::id::{ExecutorId, TaskId};
+use gear_core::metrics::{
     AppFigures, AuditFigures, EpochFigures, LinkFigures, OpenFigures, ProcessorFigures,
     ProcessorKind, RegionState, Stage, TaskFigures,
 };
-use gear_core::id::{ExecutorId, TaskId};
 use gear_core::time::EventTime;
 use serde::{Deserialize, Serialize};
 
@@ -347,8 +347,8 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use gear_core::api::ConnectorFigure;
-    use gear_core::host::figures::{ProcessFigures, RegionFigures};
     use gear_core::id::ProcessorId;
+    use gear_core::metrics::{ProcessFigures, RegionFigures};
 
     use super::*;
     use crate::dashboard::activity::tests::figures;

@@ -40,7 +40,7 @@ pub(crate) use recorder::{Recorder, RollBack};
 pub(crate) use summary::{AppState, AppSummary};
 #[cfg(test)]
 pub(crate) use tasks::ConnectorInfo;
-pub(crate) use tasks::{MetricKind, TASK_METRICS, TaskInfo, connector_figures};
+pub(crate) use tasks::{MetricKind, TASK_METRICS, TaskInfo};
 pub(crate) use view::{AppActivity, AppHistory, AppView, ProcessorView, Rescaled};
 pub(crate) use why::{AppWhy, SILENCE};
 

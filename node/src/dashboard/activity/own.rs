@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::api::ConnectorFigure;
-use gear_core::host::figures::AppFigures;
-use gear_core::metrics::own::{Series, SeriesValue, own_series, refused_values};
+use gear_core::metrics::AppFigures;
+use gear_core::metrics::own::{OwnReport, Series, SeriesValue, own_series};
 use serde::{Deserialize, Serialize};
 
 use super::figures::current_tasks;
@@ -66,13 +65,14 @@ impl OwnMetric {
 
 impl From<&AppFigures> for AppMetrics {
     fn from(of: &AppFigures) -> Self {
-        let mut processors = BTreeMap::<&str, Vec<&ConnectorFigure>>::new();
+        let mut processors = BTreeMap::<&str, Vec<&OwnReport>>::new();
         for (_, _, task) in current_tasks(of) {
-            processors.entry(&task.uid).or_default().extend(&task.connector);
+            processors.entry(&task.uid).or_default().push(&task.own);
         }
-        let refused = refused_values(processors.values().flatten().copied());
-        let series = processors.into_iter().flat_map(|(processor, figures)| {
-            own_series(figures).into_iter().filter_map(move |it| OwnMetric::new(processor, it))
+        let refused =
+            processors.values().flatten().map(|it| it.refused).fold(0, u64::saturating_add);
+        let series = processors.into_iter().flat_map(|(processor, reports)| {
+            own_series(reports).into_iter().filter_map(move |it| OwnMetric::new(processor, it))
         });
         Self { series: series.collect(), refused }
     }

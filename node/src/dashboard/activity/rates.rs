@@ -5,8 +5,8 @@ use std::mem;
 use std::time::{Duration, Instant};
 
 use gear_core::collect::CollectMap;
-use gear_core::host::figures::{AppFigures, LATENCY_BOUNDS, Latency, TaskFigures};
 use gear_core::id::{Attempt, ExecutorId, ProcessorId, TaskId};
+use gear_core::metrics::{AppFigures, LATENCY_BOUNDS, Latency, TaskFigures};
 use gear_core::time::EventTime;
 
 use super::figures::current_tasks;
@@ -49,7 +49,7 @@ impl Counters {
             bytes_in: of.bytes_in,
             bytes_out: of.bytes_out,
             blocked: of.blocked,
-            busy: of.busy(),
+            busy: of.busy,
             latency: of.latency,
         }
     }
@@ -98,7 +98,7 @@ impl Track {
     /// When these counters were read. The time of their arrival would be wrong by up to a second,
     /// and a rate by a fifth.
     fn date(&mut self, of: &TaskFigures, now: Instant) -> Instant {
-        let ((before, earlier), sampled) = (self.read, of.sampled());
+        let ((before, earlier), sampled) = (self.read, of.sample.map(|it| it.at));
         let passed = sampled.zip(earlier).map(|(sampled, earlier)| sampled.saturating_sub(earlier));
         let oldest = now.checked_sub(AGE_MAX).unwrap_or(before);
         let at = passed.map_or(now, |passed| (before + passed).max(oldest).min(now + AGE_MAX));
@@ -321,10 +321,7 @@ fn note_shares(shares: &BTreeMap<usize, f64>, figures: &AppFigures, all: &mut [P
 
 #[cfg(test)]
 mod tests {
-    use gear_core::api::ConnectorFigure;
-    use gear_core::host::figures::{
-        BUSY, ProcessFigures, ProcessorFigures, ProcessorKind, SAMPLED,
-    };
+    use gear_core::metrics::{ExecutorSample, ProcessFigures, ProcessorFigures, ProcessorKind};
 
     use super::*;
     use crate::dashboard::activity::tests::figures;
@@ -385,8 +382,8 @@ mod tests {
         let mut take = |arrived: u64, sampled: u64| {
             let mut report = report(sampled, 1);
             for of in report.executors.values_mut().flat_map(|it| it.tasks.values_mut()) {
-                let (name, value) = (SAMPLED.into(), (1_000 + sampled) * 1_000_000);
-                of.connector = vec![ConnectorFigure { name, of: String::new(), value }];
+                let at = Duration::from_secs(1_000 + sampled);
+                of.sample = Some(ExecutorSample { at, ..ExecutorSample::default() });
             }
             rates.take(&report, began + Duration::from_secs(arrived)).remove(0).records_in.sum
         };
@@ -446,8 +443,7 @@ mod tests {
             tasks.insert(TaskId { processor: sink.id, index: 0 }, TaskFigures::default());
             for (task, of) in tasks {
                 let each = if task.processor == sink.id { 125_000 } else { 375_000 };
-                let (name, value) = (BUSY.into(), seconds * each);
-                of.connector = vec![ConnectorFigure { name, of: String::new(), value }];
+                of.busy = Some(Duration::from_micros(seconds * each));
             }
             report.processors.push(sink);
             report

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use gear_core::host::figures::{AppFigures, ProcessorKind, Stage};
 use gear_core::id::{AppId, AppTerm, Epoch};
+use gear_core::metrics::{AppFigures, ProcessorKind, Stage};
 
 use super::halt::Progress;
 use super::rates::Rates;
@@ -422,10 +422,10 @@ fn mean<'a>(points: impl Iterator<Item = &'a Point>) -> Point {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::host::figures::{
+    use gear_core::id::{ExecutorId, ProcessorId, TaskId};
+    use gear_core::metrics::{
         EpochFigures, ProcessFigures, ProcessorFigures, ProcessorKind, TaskFigures,
     };
-    use gear_core::id::{ExecutorId, ProcessorId, TaskId};
 
     use super::*;
     use crate::dashboard::activity::tests::{RUNNING, figures};

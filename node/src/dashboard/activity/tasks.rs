@@ -5,11 +5,8 @@ use std::time::Duration;
 
 use gear_core::api::ConnectorFigure;
 use gear_core::collect::CollectMap;
-use gear_core::host::figures::{
-    AppFigures, BUSY, EXECUTOR_BUSY, RegionState, SAMPLED, STARVED, TaskFigures,
-};
 use gear_core::id::{ExecutorId, TaskId};
-use gear_core::metrics::own::is_own;
+use gear_core::metrics::{AppFigures, RegionState, TaskFigures};
 use serde::{Deserialize, Serialize};
 
 use super::figures::{current_tasks, region_name};
@@ -35,14 +32,6 @@ impl From<&ConnectorFigure> for ConnectorInfo {
     fn from(of: &ConnectorFigure) -> Self {
         Self { name: of.name.clone(), of: of.of.clone(), value: of.value }
     }
-}
-
-/// The metrics of a task's connector, without the task's times and the job's own metrics, which
-/// travel among them.
-pub(crate) fn connector_figures(of: &TaskFigures) -> impl Iterator<Item = &ConnectorFigure> {
-    of.connector.iter().filter(|figure| {
-        ![BUSY, EXECUTOR_BUSY, SAMPLED, STARVED].contains(&&*figure.name) && !is_own(figure)
-    })
 }
 
 /// A metric of a task, as Prometheus gets it.
@@ -131,7 +120,7 @@ macro_rules! task_metrics {
                     state: region_name(state).into(),
                     attempt: format!("{}.{}", of.attempt.0 >> u32::BITS, of.attempt.count()),
                     latency_p99_seconds: latency_within(&of.latency, 0.99, longest_epoch),
-                    connector: connector_figures(of).map(ConnectorInfo::from).collect(),
+                    connector: of.connector.iter().map(ConnectorInfo::from).collect(),
                     $($field: $field(of),)*
                 }
             }
@@ -178,7 +167,7 @@ task_metrics! {
     blocked_seconds: f64 = |of| seconds(of.blocked),
         "Seconds during which the task was blocked because its receivers accepted no more data",
         Counter "gear_task_blocked_seconds_total";
-    busy_seconds: Option<f64> = |of| of.busy().map(seconds),
+    busy_seconds: Option<f64> = |of| of.busy.map(seconds),
         "Seconds during which the task worked",
         Counter "gear_task_busy_seconds_total";
     output_bytes: u64 = |of| of.output_bytes,
@@ -233,8 +222,8 @@ impl TaskInfo {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::host::figures::RegionFigures;
     use gear_core::id::ProcessorId;
+    use gear_core::metrics::RegionFigures;
 
     use super::*;
     use crate::dashboard::activity::tests::figures;

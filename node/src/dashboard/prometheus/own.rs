@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::api::ConnectorFigure;
-use gear_core::host::figures::ProcessFigures;
 use gear_core::id::AppId;
-use gear_core::metrics::own::{Series, SeriesValue, own_series, refused_values};
+use gear_core::metrics::ProcessFigures;
+use gear_core::metrics::own::{OwnReport, Series, SeriesValue, own_series};
 
 use super::families::{Families, Label};
 
@@ -16,20 +15,20 @@ pub(crate) fn collect(all: &mut Families, app: AppId, figures: &ProcessFigures) 
     for (task, figures) in &figures.tasks {
         let index = task.index.to_string();
         let task: [Label<'_>; 3] = [("app", &app), ("processor", &figures.uid), ("task", &index)];
-        let refused = refused_values(&figures.connector);
+        let refused = figures.own.refused;
         if refused > 0 {
             let help = "Values of the job's own metrics that the task has left out";
             all.counter("gear_task_refused_metric_values_total", help, &task, refused as f64);
         }
-        put_all(all, &task, &figures.connector);
+        put_all(all, &task, &figures.own);
     }
 }
 
-fn put_all(all: &mut Families, task: &[Label<'_>], figures: &[ConnectorFigure]) {
+fn put_all(all: &mut Families, task: &[Label<'_>], report: &OwnReport) {
     // A series must come only once. `late-events` and `late_events` have one name here, and
     // Prometheus takes an empty label for a missing one.
     let mut named = BTreeMap::<_, SeriesValue>::new();
-    for series in own_series(figures) {
+    for series in own_series([report]) {
         let (name, Series { mut labels, value, .. }) = (name(&series), series);
         labels.retain(|_, value| !value.is_empty());
         let key = (name, labels, matches!(value, SeriesValue::Gauge(_)));
@@ -69,27 +68,26 @@ fn put(all: &mut Families, name: &str, labels: &[Label<'_>], value: &SeriesValue
 mod tests {
     use std::collections::BTreeSet;
 
+    use gear_core::metrics::own::{OwnMetrics, SeriesKey};
+
     use super::*;
 
     #[test]
     fn no_series_appears_twice() {
-        let figures = [
-            ("counter a", ""),
-            ("counter a", "country=\n"),
-            ("counter a.total", ""),
-            ("gauge a_total", ""),
-            ("gauge b-count", ""),
-            ("bucket b", "le=1\n"),
-            ("gauge a_b_sum", ""),
-            ("bucket a.b", "le=1\n"),
-        ];
-        let figure = |(name, of): (&str, &str)| ConnectorFigure {
-            name: format!("own {name}"),
-            of: of.to_owned(),
-            value: 1,
-        };
+        let mut own = OwnMetrics::default();
+        let mut without_country = SeriesKey::new("a");
+        without_country.label("country", &"");
+        for key in [SeriesKey::new("a"), without_country, SeriesKey::new("a.total")] {
+            own.count(&key, 1);
+        }
+        for name in ["a_total", "b-count", "a_b_sum"] {
+            own.set(&SeriesKey::new(name), 1.0);
+        }
+        for name in ["b", "a.b"] {
+            own.observe(&SeriesKey::new(name), &[1.0], 1.0);
+        }
         let mut all = Families::new(100);
-        put_all(&mut all, &[], &figures.map(figure));
+        put_all(&mut all, &[], &own.report());
         let text = prometheus::TextEncoder::new().encode_to_string(&all.finish()).unwrap();
         let samples: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
         let series: BTreeSet<_> = samples.iter().map(|line| line.split(' ').next()).collect();

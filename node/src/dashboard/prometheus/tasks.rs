@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use gear_core::control::Peer;
-use gear_core::host::figures::{
-    AuditFigures, EXECUTOR_BUSY, LinkFigures, ProcessFigures, TaskFigures,
-};
 use gear_core::id::AppId;
+use gear_core::metrics::{AuditFigures, LinkFigures, ProcessFigures, TaskFigures};
 use gear_core::task::{LATENCY_BOUNDS, Latency};
 use gear_core::time::EventTime;
 
 use super::families::{Families, Label};
-use crate::dashboard::activity::{MetricKind, TASK_METRICS, connector_figures, since_epoch};
+use crate::dashboard::activity::{MetricKind, TASK_METRICS, since_epoch};
 
 pub(crate) fn collect(
     all: &mut Families,
@@ -37,10 +35,15 @@ pub(crate) fn collect(
         let (clock, lag) = ("gear_task_watermark_seconds", "gear_task_watermark_lag_seconds");
         watermark(all, clock, lag, labels, figures.watermark, now);
     }
-    if let Some(micros) = figures.tasks.values().find_map(|task| task.sum_of(EXECUTOR_BUSY)) {
+    if let Some(sample) = figures.tasks.values().find_map(|task| task.sample) {
         let help = "Seconds during which the executor worked, for its tasks and its links";
         let labels: &[Label<'_>] = &[("app", &app), ("process", process)];
-        all.counter("gear_executor_busy_seconds_total", help, labels, micros as f64 / 1e6);
+        all.counter(
+            "gear_executor_busy_seconds_total",
+            help,
+            labels,
+            sample.executor_busy.as_secs_f64(),
+        );
     }
     links(all, &[("app", &app)], process, &figures.links);
 }
@@ -49,7 +52,7 @@ pub(crate) fn collect(
 fn connector(all: &mut Families, task: &[Label<'_>], of: &TaskFigures) {
     let help = "A metric of a connector: the label `figure` names it, and `of` says what it \
                 describes";
-    for figure in connector_figures(of) {
+    for figure in &of.connector {
         let more = [("figure", figure.name.as_str()), ("of", figure.of.as_str())];
         let labels: Vec<Label<'_>> = task.iter().copied().chain(more).collect();
         all.gauge("gear_connector", help, &labels, figure.value as f64);

@@ -11,7 +11,7 @@ const LINES_MAX: usize = 20;
 
 /// A line for each series, added up over all tasks.
 pub(crate) fn summary(tasks: &BTreeMap<TaskId, TaskFigures>) -> Vec<String> {
-    let mut all = own_series(tasks.values().flat_map(|task| &task.connector));
+    let mut all = own_series(tasks.values().map(|task| &task.own));
     // A metric with many labels must not hide the others.
     all.sort_by_key(|series| !series.labels.is_empty());
     let mut lines: Vec<String> = all.iter().take(LINES_MAX).map(line).collect();

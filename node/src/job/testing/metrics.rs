@@ -20,7 +20,7 @@ impl Harness {
     /// `job.metrics().counter("bad_lines")`.
     pub fn metrics(&mut self) -> Metrics {
         let tasks = self.executor.task_figures();
-        let series = own_series(tasks.values().flat_map(|task| &task.connector));
+        let series = own_series(tasks.values().map(|task| &task.own));
         self.metric_names.extend(series.iter().map(|it| it.name.clone()));
         Metrics { series, names: self.metric_names.clone() }
     }

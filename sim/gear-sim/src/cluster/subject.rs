@@ -9,13 +9,13 @@ use gear_core::capture::Capture;
 use gear_core::control::{
     Address, AppOutcome, AppSpec, Demand, DesiredState, LaunchOrder, Resources,
 };
-use gear_core::host::figures::AppFigures;
 use gear_core::host::process::Process;
 use gear_core::id::{
     AppId, AppTerm, Attempt, Epoch, Incarnation, MasterTerm, NodeId, RequestId, TaskId,
 };
 use gear_core::link::{LinkFigures, ReceiverFigures, SenderFigures};
 use gear_core::master::state::State;
+use gear_core::metrics::AppFigures;
 use gear_core::time::{Duration, EventTime, Time, WallTime};
 
 use super::brokers::Brokers;

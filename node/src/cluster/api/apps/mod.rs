@@ -21,8 +21,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use gear_core::control::{AppOutcome, AppStatus, ClientRequest, DesiredState};
-use gear_core::host::figures::AppFigures;
 use gear_core::host::process::{Answer, Command};
+use gear_core::metrics::AppFigures;
 use tokio::time::timeout;
 
 use super::Api;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::host::figures::{AppFigures, AuditFigures, ProcessFigures, Stage, TaskFigures};
 use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, ProcessorId, TaskId};
+use gear_core::metrics::{AppFigures, AuditFigures, ProcessFigures, Stage, TaskFigures};
 use gear_core::time::EventTime;
 
 /// The app.

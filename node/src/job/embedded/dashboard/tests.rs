@@ -6,8 +6,8 @@ use gear_connectors::schemes::AnyFiles;
 use gear_connectors::{blackhole, generate};
 use gear_core::app::AppPlan;
 use gear_core::dsl::Settings;
-use gear_core::host::figures::{ProcessorFigures, ProcessorKind};
 use gear_core::id::ProcessorId;
+use gear_core::metrics::{ProcessorFigures, ProcessorKind};
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 

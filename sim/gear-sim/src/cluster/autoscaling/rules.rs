@@ -15,8 +15,8 @@
 use std::collections::BTreeSet;
 
 use gear_core::app::Stage;
-use gear_core::host::figures::AppFigures;
 use gear_core::id::{AppTerm, Epoch};
+use gear_core::metrics::AppFigures;
 use gear_core::time::Time;
 
 use super::sentences::{Facts, is_true};
