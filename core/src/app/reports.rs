@@ -9,7 +9,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::control::{
-    Address, AppOrders, AppOutcome, AppReport, DesiredState, Grant, ProcessState,
+    Address, AppOrders, AppOutcome, AppReport, DesiredState, Grant, ProcessState, ScalingAllowance,
 };
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, MasterTerm, NodeId};
 use crate::limits::HEARTBEAT_INTERVAL;
@@ -41,6 +41,8 @@ pub(crate) struct MasterReports {
 /// A change that new orders have brought.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OrderChange {
+    /// The leader has answered the demand of the app.
+    Allowance(ScalingAllowance),
     /// Another app master has a higher term: this one has to exit.
     Superseded,
     /// The user wants something else, for example that the app stops.
@@ -189,6 +191,7 @@ impl MasterReports {
                 out.push(OrderChange::Running(*id, now));
             }
         }
+        out.extend(orders.allowance.map(|it| OrderChange::Allowance(*it)));
     }
 }
 
@@ -231,6 +234,7 @@ mod tests {
             is_new_version: false,
             executors,
             waiting: String::new(),
+            allowance: None,
             voters: BTreeMap::new(),
         }
     }

@@ -79,6 +79,9 @@ pub struct Demand {
 pub struct ScalingAllowance {
     /// True while an operator holds the app at its size.
     pub(crate) is_held: bool,
+    /// How many workers are alive, if the app may begin a step now. It may not while it is being
+    /// stopped, replaced or held.
+    pub(crate) may_scale_on: Option<u32>,
     /// The executors that it can have, if the cluster has no room for all that it wants.
     pub(crate) room: Option<u32>,
     /// The executors that it has to give back.

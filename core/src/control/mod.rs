@@ -200,14 +200,6 @@ pub enum ControlMessage {
     Successor,
     /// Complaints and checks.
     Health(HealthMessage),
-    /// The leader's answer to a report with a demand, unless the app is being stopped, replaced or
-    /// held.
-    MayScale {
-        /// How many workers are alive.
-        workers: u32,
-    },
-    /// The leader sends this before that answer, or in its place.
-    Allowance(ScalingAllowance),
 }
 
 /// What runs on a worker. Sent often. A master that gets no report for the grace time takes the
@@ -342,6 +334,8 @@ pub struct AppOrders {
     pub executors: BTreeMap<ExecutorId, Grant>,
     /// Why the app has fewer executors than it wants, in words; empty if it has all.
     pub waiting: String,
+    /// The answer to a report with a demand; none in all other orders.
+    pub allowance: Option<Box<ScalingAllowance>>,
     /// The masters that vote, and the addresses of their nodes: the app master reports to them. If
     /// this is empty, nothing changes.
     pub voters: BTreeMap<NodeId, Address>,

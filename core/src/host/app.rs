@@ -278,6 +278,9 @@ impl<F: Faults> AppProcess<F> {
 
     fn on_change(&mut self, now: Time, change: OrderChange, out: &mut Vec<ProcessEffect>) {
         match change {
+            OrderChange::Allowance(allowance) => {
+                self.app_master.on_allowance(now, allowance, &mut self.effects);
+            }
             OrderChange::Superseded => self.exit("another app master leads the app", out),
             OrderChange::Wish(DesiredState::Stop) => self.tell_app_master(now, Input::Stop),
             OrderChange::Wish(DesiredState::Kill) => self.exit("the app was killed", out),
@@ -349,12 +352,6 @@ impl<F: Faults> AppProcess<F> {
                     changes.into_iter().for_each(|change| self.on_change(now, change, out));
                 }
                 (Peer::Node(_), ControlMessage::Successor) => self.expect_successor(now),
-                (Peer::Node(_), ControlMessage::Allowance(allowance)) => {
-                    self.app_master.on_allowance(now, allowance, &mut self.effects);
-                }
-                (Peer::Node(_), ControlMessage::MayScale { workers }) => {
-                    self.app_master.on_may_scale(now, workers, &mut self.effects);
-                }
                 _ => {}
             }
         }

@@ -403,9 +403,7 @@ impl<F: Faults> NodeProcess<F> {
             }
             MasterEffect::Send { message: ControlMessage::AppOrders(orders), .. } => {
                 name_nodes(&mut orders.waiting, address);
-            }
-            MasterEffect::Send { message: ControlMessage::Allowance(allowance), .. } => {
-                name_nodes(&mut allowance.needed_by, address);
+                orders.allowance.iter_mut().for_each(|it| name_nodes(&mut it.needed_by, address));
             }
             _ => {}
         }

@@ -8,7 +8,7 @@ use gear_core::link::handshake::VERSIONS;
 use gear_tests::{repository_files, root};
 
 /// The version, and the digest of the definitions that belong to it.
-const DIGESTED: (u16, u64) = (16, 0x5c07_4297_ab0d_71ff);
+const DIGESTED: (u16, u64) = (16, 0xc192_0642_4d5d_4091);
 
 /// Types outside of `core` that a node and the processes of jobs exchange.
 const OF_CHILDREN: [&str; 3] = [

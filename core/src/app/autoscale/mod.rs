@@ -237,7 +237,7 @@ impl<F: Faults> AppMaster<F> {
         let (Some(scaler), Some(fleet)) = (&mut self.autoscaler, &mut self.fleet) else { return };
         fleet.set_leaving(&allowance.leaving);
         let (was_held, executors) = (scaler.is_held(), scaler.executors(&self.plan));
-        let is_held = scaler.allowance.insert(allowance).is_held;
+        let ScalingAllowance { is_held, may_scale_on, .. } = *scaler.allowance.insert(allowance);
         if is_held && let Some(policy) = &mut scaler.policy {
             policy.hold_at(executors);
             if scaler.step.is_none() {
@@ -246,12 +246,9 @@ impl<F: Faults> AppMaster<F> {
         } else if was_held && !is_held {
             scaler.say(now, ScalingReason::Released, out);
         }
-    }
-
-    /// The leader allows a step, and has this many workers. Only this begins one: without a leader
-    /// that grants executors, an app that has shrunk could not grow again.
-    pub(crate) fn on_may_scale(&mut self, now: Time, workers: u32, out: &mut Vec<Effect>) {
-        let Some(scaler) = &mut self.autoscaler else { return };
+        // Only the leader's consent begins a step: without a leader that grants executors, an app
+        // that has shrunk could not grow again.
+        let Some(workers) = may_scale_on else { return };
         if workers > core::mem::replace(&mut scaler.workers, workers) {
             scaler.policy.iter_mut().for_each(ScalingPolicy::on_node_joined);
         }

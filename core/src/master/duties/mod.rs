@@ -454,16 +454,14 @@ impl<F: Faults> LeaderMemory<F> {
         let (app, term) = (report.app, report.term);
         let has_range = report.demand.is_some();
         self.needs_decision |= self.apps.take_app_report(&self.workers, now, report, state, out);
-        self.sender(state, out).answer_app(app, term);
-        let Some(known) = state.app(app).filter(|_| has_range) else { return };
-        let (to, is_held) = (Peer::AppMaster(app, term), state.is_held(known));
-        let allowance = ScalingAllowance { is_held, ..self.preemption.allowance(app) };
-        out.push(MasterEffect::Send { to, message: ControlMessage::Allowance(allowance) });
-        if autoscaling::may_scale(app, state) && !is_held {
+        let allowance = state.app(app).filter(|_| has_range).map(|known| {
+            let is_held = state.is_held(known);
             let living = state.workers.keys().filter_map(|node| self.workers.living(now, *node));
-            let message = ControlMessage::MayScale { workers: living.count() as u32 };
-            out.push(MasterEffect::Send { to, message });
-        }
+            let may_scale = autoscaling::may_scale(app, state) && !is_held;
+            let may_scale_on = may_scale.then(|| living.count() as u32);
+            ScalingAllowance { is_held, may_scale_on, ..self.preemption.allowance(app) }
+        });
+        self.sender(state, out).answer_app(app, term, allowance);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Orders to workers and app masters. They follow from the state.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -11,7 +12,7 @@ use super::{AppReports, WaitReasons, WorkerReports};
 use crate::collect::CollectMap;
 use crate::control::{
     AppOrders, ControlMessage, DesiredState, Grant, LaunchOrder, Peer, ProcessId, ProcessState,
-    Role, WorkerOrders,
+    Role, ScalingAllowance, WorkerOrders,
 };
 use crate::id::{AppId, AppTerm, ExecutorId, MasterTerm, NodeId};
 use crate::master::MasterEffect;
@@ -116,7 +117,7 @@ impl OrderSender<'_> {
             }
         }
         for id in running {
-            self.order_app(id, false);
+            self.order_app_if_changed(id);
         }
     }
 
@@ -146,15 +147,22 @@ impl OrderSender<'_> {
         let Some(heard) = self.workers.reports().get(&worker) else { return };
         let apps: BTreeSet<AppId> = heard.processes.keys().map(|process| process.app).collect();
         for id in apps {
-            self.order_app(id, false);
+            self.order_app_if_changed(id);
         }
     }
 
     /// Answers the report of an app master, even if it was replaced or its app has ended.
-    pub(super) fn answer_app(&mut self, id: AppId, term: AppTerm) {
+    pub(super) fn answer_app(
+        &mut self,
+        id: AppId,
+        term: AppTerm,
+        allowance: Option<ScalingAllowance>,
+    ) {
         match self.state.app(id) {
             Some(app) if app.outcome.is_none() && app.term() == term => {
-                self.order_app(id, true);
+                if let Some(orders) = self.app_orders(id) {
+                    self.send_app_orders(orders, allowance);
+                }
                 if self.orders.followed.contains(&id) {
                     let to = Peer::AppMaster(id, term);
                     self.out.push(MasterEffect::Send { to, message: ControlMessage::Successor });
@@ -173,6 +181,7 @@ impl OrderSender<'_> {
                     is_new_version: false,
                     executors: BTreeMap::new(),
                     waiting: String::new(),
+                    allowance: None,
                     voters: BTreeMap::new(),
                 };
                 let message = ControlMessage::AppOrders(orders);
@@ -181,18 +190,32 @@ impl OrderSender<'_> {
         }
     }
 
-    /// Sends the app master of an app its orders, if they have changed or `repeat` is set.
-    fn order_app(&mut self, id: AppId, repeat: bool) {
-        let Some(app) = self.state.app(id).filter(|app| app.outcome.is_none()) else { return };
-        let app_term = app.term();
-        if self.apps.heard_master(id, app_term).is_none() {
-            return;
+    fn order_app_if_changed(&mut self, id: AppId) {
+        if let Some(orders) = self.app_orders(id)
+            && self.orders.apps.get(&id) != Some(&orders)
+        {
+            self.send_app_orders(orders, None);
         }
+    }
+
+    fn send_app_orders(&mut self, orders: AppOrders, allowance: Option<ScalingAllowance>) {
+        let to = Peer::AppMaster(orders.app, orders.app_term);
+        self.orders.apps.insert(orders.app, orders.clone());
+        let (number, allowance) = (self.orders.next_number(), allowance.map(Box::new));
+        let message = ControlMessage::AppOrders(AppOrders { number, allowance, ..orders });
+        self.out.push(MasterEffect::Send { to, message });
+    }
+
+    /// The present orders of an app, without a number; none if no app master of it has reported.
+    fn app_orders(&mut self, id: AppId) -> Option<AppOrders> {
+        let app = self.state.app(id).filter(|app| app.outcome.is_none())?;
+        let app_term = app.term();
+        self.apps.heard_master(id, app_term)?;
         #[cfg(test)]
         {
             self.orders.made += 1;
         }
-        let orders = AppOrders {
+        Some(AppOrders {
             term: self.term,
             number: 0,
             app: id,
@@ -201,15 +224,9 @@ impl OrderSender<'_> {
             is_new_version: is_new_version(app, self.state),
             executors: grants(self.workers, id, app),
             waiting: self.why_fewer(id, app),
+            allowance: None,
             voters: BTreeMap::new(),
-        };
-        if !repeat && self.orders.apps.get(&id) == Some(&orders) {
-            return;
-        }
-        self.orders.apps.insert(id, orders.clone());
-        let orders = AppOrders { number: self.orders.next_number(), ..orders };
-        let message = ControlMessage::AppOrders(orders);
-        self.out.push(MasterEffect::Send { to: Peer::AppMaster(id, app_term), message });
+        })
     }
 
     /// Why an app has fewer executors than it wants; empty if it has all.

@@ -351,14 +351,11 @@ impl<F: Faults + Debug> World<F> {
                     self.master_hears(node.0, MasterInput::Message { from, message });
                 }
                 (Peer::AppMaster(app, term), ControlMessage::AppOrders(orders)) => {
+                    self.allowances.extend(orders.allowance.clone().map(|it| (app, *it)));
                     self.app_hears(app, term, orders);
                 }
                 (Peer::AppMaster(app, _), ControlMessage::Successor) => {
                     self.followed.insert(app);
-                }
-                (Peer::AppMaster(..), ControlMessage::MayScale { .. }) => {}
-                (Peer::AppMaster(app, _), ControlMessage::Allowance(allowance)) => {
-                    self.allowances.insert(app, allowance);
                 }
                 (Peer::Client(_), ControlMessage::Reply { id, reply }) => {
                     self.replies.push((id, reply));

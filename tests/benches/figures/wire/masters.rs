@@ -124,6 +124,7 @@ impl Led {
             wish: DesiredState::Run,
             executors: self.executors.iter().map(grant).collect(),
             waiting: String::new(),
+            allowance: None,
             // The app master keeps the voters that it was started with.
             voters: BTreeMap::new(),
         }
