@@ -26,10 +26,7 @@ const SEGMENT_BYTES: usize = 1_024 * 1_024;
 /// With `immediate`, output is printed in pieces of this size.
 const PRINT_BYTES: usize = 16 * 1_024;
 const TAG: u8 = b'O';
-/// All output is in the record.
-const VERSION: u8 = 1;
-/// Some of the output is in objects of the checkpoint store.
-const VERSION_WITH_OBJECTS: u8 = 2;
+const VERSION: u8 = 2;
 
 /// Prints records. `format` appends the bytes of a record, including the line break.
 ///
@@ -129,16 +126,21 @@ type SinkState = Vec<(Epoch, Option<Vec<u8>>)>;
 fn decode(pending: &Pending) -> Result<Vec<Piece>, String> {
     let what = "the saved state of the standard output sink";
     let mut objects = pending.objects.iter().cloned();
-    if pending.bytes.get(1) == Some(&VERSION_WITH_OBJECTS) {
-        let state: SinkState = versioned::decode(TAG, VERSION_WITH_OBJECTS, what, &pending.bytes)?;
-        let piece = |(_, bytes): (Epoch, Option<Vec<u8>>)| match bytes {
-            Some(bytes) => Ok(Piece::Bytes(bytes)),
-            None => objects.next().map(Piece::Stored).ok_or_else(|| versioned::damaged(what)),
-        };
-        return state.into_iter().map(piece).collect();
-    }
-    let state: Vec<(Epoch, Vec<u8>)> = versioned::decode(TAG, VERSION, what, &pending.bytes)?;
-    Ok(state.into_iter().map(|(_, bytes)| Piece::Bytes(bytes)).collect())
+    let state = match pending.bytes.get(1) {
+        Some(1) => from_v1(what, &pending.bytes)?,
+        _ => versioned::decode(TAG, VERSION, what, &pending.bytes)?,
+    };
+    let piece = |(_, bytes): (Epoch, Option<Vec<u8>>)| match bytes {
+        Some(bytes) => Ok(Piece::Bytes(bytes)),
+        None => objects.next().map(Piece::Stored).ok_or_else(|| versioned::damaged(what)),
+    };
+    state.into_iter().map(piece).collect()
+}
+
+/// Version 1 has all output in the record.
+fn from_v1(what: &str, bytes: &[u8]) -> Result<SinkState, String> {
+    let state: Vec<(Epoch, Vec<u8>)> = versioned::decode(TAG, 1, what, bytes)?;
+    Ok(state.into_iter().map(|(epoch, bytes)| (epoch, Some(bytes))).collect())
 }
 
 /// Prints the records of one task.
@@ -293,18 +295,11 @@ impl<T: Record> Sink for Printer<T> {
         }
         self.stored = 0;
         self.waiting.iter_mut().for_each(|(of, _)| *of = (*of).min(epoch));
-        if self.objects().is_empty() {
-            let all = self.waiting.iter().filter_map(|(of, piece)| match piece {
-                Piece::Bytes(bytes) => Some((*of, bytes)),
-                Piece::Stored(_) => None,
-            });
-            return versioned::encode(TAG, VERSION, &all.collect::<Vec<_>>());
-        }
         let all = self.waiting.iter().map(|(of, piece)| match piece {
             Piece::Bytes(bytes) => (*of, Some(bytes)),
             Piece::Stored(_) => (*of, None),
         });
-        versioned::encode(TAG, VERSION_WITH_OBJECTS, &all.collect::<Vec<_>>())
+        versioned::encode(TAG, VERSION, &all.collect::<Vec<_>>())
     }
 
     fn objects(&self) -> Vec<ObjectRef> {
@@ -354,6 +349,14 @@ mod tests {
     use gear_core::time::{EventTime, Time, WallTime};
 
     use super::*;
+
+    #[test]
+    fn the_output_in_a_state_of_version_1_is_kept() {
+        assert_eq!(
+            from_v1("it", b"O\x01\x01\x07\x02a\n"),
+            Ok(vec![(Epoch(7), Some(b"a\n".into()))])
+        );
+    }
 
     const META: Meta = Meta { at: EventTime::MIN, partition: 0 };
 

@@ -42,19 +42,7 @@ pub fn decode<T: DeserializeOwned>(
     }
 }
 
-/// Encodes a value in version 1, which the releases read, or with a `suffix` in version 2.
-pub fn encode_with_suffix(
-    tag: u8,
-    value: &impl Serialize,
-    suffix: Option<&impl Serialize>,
-) -> Result<Vec<u8>, String> {
-    match suffix {
-        None => encode(tag, 1, value),
-        Some(suffix) => encode(tag, 2, &(value, suffix)),
-    }
-}
-
-/// Decodes what [`encode_with_suffix`] wrote.
+/// Decodes an older format whose version 1 has a value, and whose version 2 has a suffix too.
 ///
 /// # Errors
 /// As [`decode`].

@@ -45,7 +45,6 @@ pub(crate) struct Position {
     /// The rows of the group that the job has got.
     pub(crate) rows: u64,
     /// What the listing has said of a file on a server, such as a hash of an object's ETag.
-    #[serde(skip)]
     pub(crate) version: Option<u64>,
 }
 

@@ -20,6 +20,7 @@ mod footer;
 pub mod fuzzing;
 mod hive;
 mod hybrid;
+mod migrate;
 mod pages;
 #[doc(hidden)]
 pub mod read;

@@ -17,20 +17,22 @@ use gear_core::time::{Duration, EventTime};
 use super::file::{Pause, Position, Range, ReadOptions};
 use super::follow::Following;
 
-const TAG: u8 = b'Q';
+pub(crate) const TAG: u8 = b'Q';
+const VERSION: u8 = 3;
 /// Interval between looks for the answer of a server, or for the end of a pause.
 const POLL: Duration = Duration::from_millis(10);
 /// The rows that a scan gives in one time slice.
 const SCANNED_ROWS: usize = 4_096;
 
 pub(crate) fn encode(position: &Position) -> Vec<u8> {
-    let encoded = versioned::encode_with_suffix(TAG, position, position.version.as_ref());
-    encoded.expect("postcard encodes numbers")
+    versioned::encode(TAG, VERSION, position).expect("postcard encodes numbers")
 }
 
-fn decode_position(what: &str, bytes: &[u8]) -> Result<Position, String> {
-    let (position, version) = versioned::decode_with_suffix(TAG, what, bytes)?;
-    Ok(Position { version, ..position })
+pub(crate) fn decode_position(what: &str, bytes: &[u8]) -> Result<Position, String> {
+    match bytes.get(1) {
+        Some(1 | 2) => crate::migrate::position(what, bytes),
+        _ => versioned::decode(TAG, VERSION, what, bytes),
+    }
 }
 
 /// The file of a partition, the index of its range, and its position.

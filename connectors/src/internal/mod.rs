@@ -62,7 +62,7 @@ pub mod objects {
 }
 
 pub mod versioned {
-    pub use crate::versioned::{damaged, decode, decode_with_suffix, encode, encode_with_suffix};
+    pub use crate::versioned::{damaged, decode, decode_with_suffix, encode};
 }
 
 /// The password or token in a file, without the end of its line.

@@ -29,6 +29,7 @@ mod at_most_once;
 pub(crate) mod batched;
 mod escaped;
 mod folders;
+mod migrate;
 pub(crate) mod own_folders;
 mod owner;
 mod start_check;

@@ -10,16 +10,17 @@ use gear_core::time::WallTime;
 use serde::{Deserialize, Serialize};
 
 use super::at_most_once::DirectFile;
-use super::batched;
+use super::{batched, migrate};
 use crate::fs::hidden::is_hidden;
 use crate::fs::{io_error, receipts};
 use crate::kit::sink::batch::BatchId;
 use crate::versioned;
 
-const TAG: u8 = b'F';
+pub(super) const TAG: u8 = b'F';
 /// The tag of [`Divided`].
-const TAG_DIVIDED: u8 = b'D';
-const WHAT: &str = "the saved state of a file sink";
+pub(super) const TAG_DIVIDED: u8 = b'D';
+const VERSION: u8 = 3;
+pub(super) const WHAT: &str = "the saved state of a file sink";
 /// A task's index in a file name has at least this many digits, so that the names sort.
 const INDEX_DIGITS: usize = 5;
 /// An epoch in a file name has at least this many digits.
@@ -35,7 +36,6 @@ pub(crate) struct SinkState {
     pub(crate) closed: Vec<Closed>,
     pub(crate) open: Option<Open>,
     /// Where the disk of a local folder was mounted, unless it is the root disk.
-    #[serde(skip)]
     pub(crate) mount: Option<String>,
 }
 
@@ -68,12 +68,14 @@ pub(crate) struct Open {
 
 impl SinkState {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        versioned::encode_with_suffix(TAG, self, self.mount.as_ref())
+        versioned::encode(TAG, VERSION, self)
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        versioned::decode_with_suffix(TAG, WHAT, bytes)
-            .map(|(state, mount)| Self { mount, ..state })
+        match bytes.get(1) {
+            Some(1 | 2) => migrate::state(bytes),
+            _ => versioned::decode(TAG, VERSION, WHAT, bytes),
+        }
     }
 }
 
@@ -88,7 +90,7 @@ pub(crate) struct Divided {
 
 impl Divided {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        versioned::encode_with_suffix(TAG_DIVIDED, self, self.root.mount.as_ref())
+        versioned::encode(TAG_DIVIDED, VERSION, self)
     }
 
     /// Also decodes the state of a sink whose records did not choose yet.
@@ -96,9 +98,10 @@ impl Divided {
         if bytes.first() == Some(&TAG) {
             return Ok(Self { root: SinkState::decode(bytes)?, folders: BTreeMap::new() });
         }
-        let (Self { root, folders }, mount) =
-            versioned::decode_with_suffix(TAG_DIVIDED, WHAT, bytes)?;
-        Ok(Self { root: SinkState { mount, ..root }, folders })
+        match bytes.get(1) {
+            Some(1 | 2) => migrate::divided(bytes),
+            _ => versioned::decode(TAG_DIVIDED, VERSION, WHAT, bytes),
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod grown;
 mod held;
 #[cfg(feature = "json")]
 mod json;
+mod migrate;
 mod part;
 mod position;
 mod reader;

@@ -4,16 +4,13 @@ use gear_core::api::source::{growing, grows};
 use gear_core::message::Partition;
 use serde::{Deserialize, Serialize};
 
+use super::migrate;
 use crate::kafka::port::TopicPartition;
 use crate::versioned;
 
 /// The first byte of a saved position.
-const TAG: u8 = b'K';
+pub(super) const TAG: u8 = b'K';
 const VERSION: u8 = 3;
-/// The version of positions without the id of the topic.
-const WITHOUT_TOPIC: u8 = 2;
-/// The version before that, which has no cluster either.
-const WITHOUT_CLUSTER: u8 = 1;
 
 /// The parsed name of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,14 +143,8 @@ impl Saved {
     pub(super) fn decode(name: &str, bytes: &[u8]) -> Result<Self, String> {
         let what = format!("the saved position in `{name}`");
         let saved = match bytes {
-            [TAG, WITHOUT_CLUSTER, ..] => {
-                let position = versioned::decode(TAG, WITHOUT_CLUSTER, &what, bytes)?;
-                Self { position, cluster: None, topic_id: None }
-            }
-            [TAG, WITHOUT_TOPIC, ..] => {
-                let (position, cluster) = versioned::decode(TAG, WITHOUT_TOPIC, &what, bytes)?;
-                Self { position, cluster, topic_id: None }
-            }
+            [TAG, 1, ..] => migrate::from_v1(&what, bytes)?,
+            [TAG, 2, ..] => migrate::from_v2(&what, bytes)?,
             _ => versioned::decode(TAG, VERSION, &what, bytes)?,
         };
         let sound = match &saved.position {

@@ -4,6 +4,7 @@ pub(crate) mod batch;
 pub(crate) mod batches;
 pub(crate) mod key_collisions;
 pub(crate) mod lineage;
+mod migrate;
 mod staged;
 pub(crate) mod state;
 

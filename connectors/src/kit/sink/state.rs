@@ -5,10 +5,11 @@ use serde::{Deserialize, Serialize};
 
 use super::batch::BatchId;
 use super::lineage::{BatchLink, Lineage};
+use super::migrate;
 use crate::versioned;
 
 pub(crate) const TAG: u8 = b'B';
-const VERSION_WITH_LINEAGE: u8 = 3;
+const VERSION: u8 = 4;
 pub(super) const WHAT: &str = "the saved state of a sink";
 
 /// The batches of a task that may not have been delivered.
@@ -18,9 +19,7 @@ pub(crate) struct SinkState {
     /// Where they go.
     pub(crate) place: String,
     /// What [`Writer::identify`](super::Writer::identify) has found there.
-    #[serde(skip)]
     pub(crate) output_id: Option<String>,
-    #[serde(skip)]
     pub(super) lineage: Option<Lineage>,
     /// The layout of the task's own batches.
     pub(crate) layout: Vec<u8>,
@@ -34,7 +33,6 @@ pub(crate) struct SinkState {
 pub(super) struct SavedBatch {
     /// `None` if it is not sealed yet.
     pub(super) id: Option<BatchId>,
-    #[serde(skip)]
     pub(super) link: Option<BatchLink>,
     /// `None` stands for that of the sink state.
     pub(super) layout: Option<Vec<u8>>,
@@ -44,25 +42,15 @@ pub(super) struct SavedBatch {
 
 impl SinkState {
     pub(crate) fn encode(&self) -> Result<Vec<u8>, String> {
-        let Some(lineage) = self.lineage else {
-            return versioned::encode_with_suffix(TAG, self, self.output_id.as_ref());
-        };
-        versioned::encode(
-            TAG,
-            VERSION_WITH_LINEAGE,
-            &(self, &self.output_id, lineage, self.links()),
-        )
+        versioned::encode(TAG, VERSION, self)
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        if bytes.get(1) < Some(&VERSION_WITH_LINEAGE) {
-            let (state, output_id) = versioned::decode_with_suffix(TAG, WHAT, bytes)?;
-            return Ok(Self { output_id, ..state });
+        match bytes.get(1) {
+            Some(1 | 2) => migrate::without_lineage(bytes),
+            Some(3) => migrate::from_v3(bytes),
+            _ => versioned::decode(TAG, VERSION, WHAT, bytes),
         }
-        let (mut state, output_id, lineage, links): (Self, _, _, Vec<_>) =
-            versioned::decode(TAG, VERSION_WITH_LINEAGE, WHAT, bytes)?;
-        state.batches.iter_mut().zip(links).for_each(|(batch, link)| batch.link = link);
-        Ok(Self { output_id, lineage: Some(lineage), ..state })
     }
 
     pub(super) fn links(&self) -> Vec<Option<BatchLink>> {

@@ -355,14 +355,14 @@ fn a_savepoint_hands_on_only_what_is_not_delivered_and_only_for_the_same_place()
 }
 
 #[test]
-fn a_restart_knows_the_id_of_its_output_and_a_sink_without_one_keeps_its_format() {
-    for (id, version) in [(None, 1), (Some("é\n1".to_owned()), 2)] {
+fn a_restart_knows_the_id_of_its_output_or_that_it_has_none() {
+    for id in [None, Some("é\n1".to_owned())] {
         let server = Server::default();
         server.books().id.clone_from(&id);
         let mut task = Task::new(&sink(server.clone()));
         task.call(|writer, cx| writer.open(&[], cx)).unwrap();
         let saved = task.epoch(1, [1]);
-        assert_eq!(saved.bytes[1], version);
+        assert_eq!(saved.bytes[1], 4, "both are written in the newest version");
         let mut next = Task { store: task.store, ..Task::new(&sink(server.clone())) };
         next.call(|writer, cx| writer.open(&[saved], cx)).unwrap();
         assert_eq!(server.books().expected, [None, id.clone(), id.clone(), id]);

@@ -238,7 +238,7 @@ fn a_failure_is_not_repeated_after_the_warning_about_it() {
 }
 
 #[test]
-fn the_log_keeps_the_arguments_of_its_first_app() {
+fn each_app_writes_its_own_arguments_to_the_log() {
     let first = Led::first(1);
     let mut other = plan(2, 2);
     other.identity.digest = 2;
@@ -247,7 +247,7 @@ fn the_log_keeps_the_arguments_of_its_first_app() {
     let records = second.store.iter().filter(|(name, _)| number_of(name).is_some());
     let records = records.map(|(_, bytes)| Record::decode(bytes).expect("it is a record"));
     let digests: Vec<u64> = records.map(|record| record.identity().digest).collect();
-    assert_eq!(digests, [1; 4], "each app master has written a fence and an attempt");
+    assert_eq!(digests, [1, 1, 2, 2], "each app master has written a fence and an attempt");
 }
 
 #[test]

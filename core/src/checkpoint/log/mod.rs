@@ -377,7 +377,6 @@ impl Log {
             self.phase = LogPhase::Open;
             return Ok(Some(LogEvent::Opened(Box::default())));
         }
-        self.keep_identity();
         let highest = self.highest_foreign_term();
         // An unreadable record may be a fence, so each counts as one more term.
         let unreadable = self.records.values().filter(|record| record.is_err()).count() as u64;
@@ -427,17 +426,6 @@ impl Log {
                 ours: Box::new(self.identity.clone()),
             }),
             _ => Ok(()),
-        }
-    }
-
-    /// On a cluster, the log keeps the arguments of its first app. Programs that were built with
-    /// the first release compare them. Such a program could not return otherwise if a later version
-    /// with other arguments fails.
-    fn keep_identity(&mut self) {
-        if let Some(found) =
-            self.found_identity().filter(|_| matches!(self.claim, FenceReason::Granted(_)))
-        {
-            self.identity = found.clone();
         }
     }
 

@@ -102,7 +102,7 @@ fn on_a_cluster_a_log_belongs_to_the_name_of_a_job() {
             let (_, request) = request(&mut out);
             let StoreRequest::Create { bytes, .. } = request else { panic!("{request:?}") };
             let fence = Record::decode(&bytes).expect("it is a fence");
-            assert_eq!(fence.identity(), &identity("words", 1), "the first version can return");
+            assert_eq!(fence.identity(), &identity("words", 2));
         }
     }
 }

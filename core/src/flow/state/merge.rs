@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use super::snapshot::{Section, Snapshot, SnapshotReader, SnapshotWriter, has_newest_format};
+use super::snapshot::{Section, Snapshot, SnapshotReader, SnapshotWriter};
 use crate::api::sink::ObjectRef;
 use crate::limits::SNAPSHOT_MERGED_BYTES;
 use crate::request::Blob;
@@ -74,7 +74,6 @@ pub(crate) fn merge<'a>(objects: impl Iterator<Item = &'a [u8]>) -> Option<Snaps
     }
     let len = objects.iter().map(|object| object.bytes().len()).sum();
     let mut out = SnapshotWriter::new(Vec::with_capacity(len));
-    out.has_growth = objects.iter().any(|object| has_newest_format(object.bytes()));
     out.set_meta(last.meta());
     for (number, section) in last.sections().iter().enumerate() {
         let parts = objects.iter().map(|object| (object.bytes(), &object.sections()[number]));

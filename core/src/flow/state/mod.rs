@@ -45,9 +45,9 @@ pub(crate) use merge::LastObjects;
 #[cfg(test)]
 pub(crate) use merge::merge;
 pub(crate) use restore::undecodable;
-pub(crate) use snapshot::SnapshotError;
 #[cfg(test)]
-pub(crate) use snapshot::{Section, has_newest_format};
+pub(crate) use snapshot::Section;
+pub(crate) use snapshot::SnapshotError;
 pub use snapshot::{Snapshot, SnapshotReader, SnapshotWriter};
 #[doc(hidden)]
 pub use source::{Page, SourceState};

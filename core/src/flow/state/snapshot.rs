@@ -13,7 +13,7 @@
 //! Integers are little endian, strings and bytes preceded by their length as u32. The runs of all
 //! sections follow each other in the order of the index, without gaps.
 //!
-//! The version is 1, or 2 if an entry has the flag 2: earlier releases do not know that.
+//! Version 1 differs from version 2 only in that no entry has the flag 2.
 //!
 //! If a table holds types with fields, another section without runs stands before its own. Its name
 //! is that of the table with " fields" behind it, and it has the fields in place of the types.
@@ -35,12 +35,8 @@ use crate::id::Epoch;
 const MAGIC: [u8; 4] = *b"GSNP";
 /// The newest format that is written and read.
 pub(crate) const SNAPSHOT_VERSION: u16 = 2;
-/// The format of snapshots whose values are all whole.
-const WHOLE_VALUES_VERSION: u16 = 1;
 /// The length of the beginning of a snapshot, which says its format.
 pub(super) const HEADER: usize = 6;
-/// To combine two checksums takes longer than to read this many bytes again.
-const COMBINED_BYTES_MIN: usize = 256 << 10;
 const FOOTER: usize = 12;
 const RUN_HEADER: usize = 16;
 const RUN_INDEX: usize = 24;
@@ -149,12 +145,10 @@ pub(super) struct SectionHead<'a> {
 #[derive(Debug)]
 pub struct SnapshotWriter {
     bytes: Vec<u8>,
-    /// The CRC32C of `bytes[HEADER..checked]`. Each part continues it, so that the last one does
+    /// The CRC32C of `bytes[..checked]`. Each part continues it, so that the last one does
     /// not take longer than the others.
     crc: u32,
     checked: usize,
-    /// An entry has only what was added to its value.
-    pub(super) has_growth: bool,
     meta: Vec<u8>,
     names: Vec<String>,
     /// The index of the finished sections.
@@ -204,12 +198,11 @@ impl SnapshotWriter {
     pub fn new(mut buffer: Vec<u8>) -> Self {
         buffer.clear();
         buffer.extend_from_slice(&MAGIC);
-        buffer.extend_from_slice(&WHOLE_VALUES_VERSION.to_le_bytes());
+        buffer.extend_from_slice(&SNAPSHOT_VERSION.to_le_bytes());
         Self {
             bytes: buffer,
             crc: 0,
-            checked: HEADER,
-            has_growth: false,
+            checked: 0,
             meta: Vec::new(),
             names: Vec::new(),
             index: Vec::new(),
@@ -294,7 +287,6 @@ impl SnapshotWriter {
                 self.bytes.extend_from_slice(&[0; RUN_HEADER]);
             }
         }
-        self.has_growth |= matches!(change, EntryChange::Growth(_));
         put_entry(change, &mut self.bytes, |bytes| K::encode_stored(key, arena, bytes));
     }
 
@@ -377,15 +369,6 @@ impl SnapshotWriter {
         self.bytes.append(&mut self.index);
         u64::encode(&index_at, &mut self.bytes);
         self.update_checksum();
-        if self.has_growth {
-            self.bytes[MAGIC.len()..HEADER].copy_from_slice(&SNAPSHOT_VERSION.to_le_bytes());
-        }
-        self.crc = if self.checked < COMBINED_BYTES_MIN {
-            crc32c::crc32c(&self.bytes[..self.checked])
-        } else {
-            let header = crc32c::crc32c(&self.bytes[..HEADER]);
-            crc32c::crc32c_combine(header, self.crc, self.checked - HEADER)
-        };
         let crc = self.crc;
         u32::encode(&crc, &mut self.bytes);
         self.update_checksum();
@@ -394,13 +377,6 @@ impl SnapshotWriter {
         self.bytes.shrink_to(self.bytes.len() + self.bytes.len() / 8);
         Snapshot { bytes: self.bytes, crc: self.crc }
     }
-}
-
-/// True if a snapshot that begins like this has the format [`SNAPSHOT_VERSION`], and not an earlier
-/// one. The first [`HEADER`] bytes say it.
-#[must_use]
-pub(crate) fn has_newest_format(beginning: &[u8]) -> bool {
-    beginning.get(MAGIC.len()..HEADER) == Some(&SNAPSHOT_VERSION.to_le_bytes()[..])
 }
 
 /// The fields of a table's types; none if neither of them has any.
@@ -531,7 +507,7 @@ impl<'a> SnapshotReader<'a> {
             return Err(SnapshotError::NotASnapshot);
         }
         let found = u16::from_le_bytes([bytes[4], bytes[5]]);
-        if !(WHOLE_VALUES_VERSION..=SNAPSHOT_VERSION).contains(&found) {
+        if !(1..=SNAPSHOT_VERSION).contains(&found) {
             return Err(SnapshotError::Version { found });
         }
         let malformed = |at, what| SnapshotError::Malformed { at, what };

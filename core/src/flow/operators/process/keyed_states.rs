@@ -162,7 +162,7 @@ mod tests {
 
     use super::*;
     use crate::flow::logic::SnapshotOrder;
-    use crate::flow::state::{SnapshotReader, SnapshotWriter, has_newest_format, merge};
+    use crate::flow::state::{SnapshotReader, SnapshotWriter, merge};
     use crate::id::Epoch;
     use crate::time::{EventTime, WallTime};
 
@@ -227,7 +227,6 @@ mod tests {
         barrier(&mut states, 1, None);
         let whole = write(&mut states);
         assert!(whole.len() > ELEMENTS as usize * 8);
-        assert!(!has_newest_format(&whole), "earlier builds read it");
         for epoch in 2..20 {
             append(&mut states, epoch);
             barrier(&mut states, epoch, Some(Epoch(epoch - 1)));
@@ -237,7 +236,6 @@ mod tests {
             }
             let stored = write(&mut states);
             assert!(stored.len() < 500, "{} bytes in epoch {epoch}", stored.len());
-            assert!(has_newest_format(&stored), "earlier builds must refuse it");
         }
     }
 
@@ -344,8 +342,6 @@ mod tests {
                 {
                     let merged = merge(changes.iter().map(Vec::as_slice));
                     let merged = merged.expect("they have the same tables").bytes;
-                    let has_growth = changes.iter().any(|object| has_newest_format(object));
-                    prop_assert_eq!(has_newest_format(&merged), has_growth);
                     let (_, found) = read(&[first.clone(), merged]);
                     prop_assert!(found == at_barrier, "epoch {}, merged", epoch);
                 }

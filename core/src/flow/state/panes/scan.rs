@@ -47,7 +47,6 @@ pub(super) struct PaneScan {
     runs: Vec<EncodedGroup>,
     /// Runs that are in the snapshot; none before its section has begun.
     copied: Option<usize>,
-    has_growth: bool,
     /// Bytes of memory of the runs.
     bytes: usize,
 }
@@ -74,7 +73,6 @@ impl PaneScan {
             self.bytes += bytes.capacity();
         }
         let (len, capacity) = (bytes.len(), bytes.capacity());
-        self.has_growth |= matches!(change, EntryChange::Growth(_));
         put_entry(change, bytes, |bytes| {
             EventTime::encode(&start, bytes);
             K::encode_stored(&entry.key, arena, bytes);
@@ -133,7 +131,6 @@ impl<K: Key, V: State> PaneTables<K, V> {
             window_tables: self.window_tables.len(),
             runs: alloc::vec![EncodedGroup::default(); self.groups.len()],
             copied: None,
-            has_growth: false,
             bytes: self.groups.len() * size_of::<EncodedGroup>(),
         });
         self.window_tables
@@ -172,7 +169,6 @@ impl<K: Key, V: State> PaneTables<K, V> {
             left = left.saturating_sub(1 + (out.len() - before) / ENTRY_BYTES);
             copied += 1;
         }
-        out.has_growth |= scan.has_growth;
         out.update_checksum();
         if scan.next.0 < scan.window_tables || copied < scan.runs.len() {
             self.scan = Some(PaneScan { copied: Some(copied), ..scan });
