@@ -99,20 +99,9 @@ impl Transform {
     }
 }
 
-/// Austin Appleby's Murmur3 for x86, with 32 bits and the seed 0.
+/// The hash of the specification: Murmur3 for x86, with 32 bits and the seed 0.
 fn murmur3(bytes: &[u8]) -> u32 {
-    let scrambled =
-        |it: u32| it.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
-    let (blocks, tail) = bytes.as_chunks();
-    let hash = blocks.iter().fold(0_u32, |hash, block| {
-        let hash = hash ^ scrambled(u32::from_le_bytes(*block));
-        hash.rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64)
-    });
-    let tail = tail.iter().rfold(0, |high, byte| high << 8 | u32::from(*byte));
-    let hash = hash ^ scrambled(tail) ^ bytes.len() as u32;
-    let hash = (hash ^ hash >> 16).wrapping_mul(0x85eb_ca6b);
-    let hash = (hash ^ hash >> 13).wrapping_mul(0xc2b2_ae35);
-    hash ^ hash >> 16
+    murmur3::murmur3_32_of_slice(bytes, 0)
 }
 
 #[cfg(test)]

@@ -311,27 +311,13 @@ fn memory_limit(mounted: &Path, groups: &str) -> Option<u64> {
     limits.min()
 }
 
-/// A duration such as `1s`, `100ms`, `5m`, `6h` or `0`.
+/// A duration such as `100ms`, `5m`, `1h30m` or `0`.
 #[doc(hidden)]
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let number_end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(number_end);
-    let number: u64 = number.parse().map_err(|_| no_duration(text))?;
-    let seconds =
-        |each| number.checked_mul(each).map(Duration::from_secs).ok_or_else(|| no_duration(text));
-    match unit {
-        "ms" => Ok(Duration::from_millis(number)),
-        "s" => Ok(Duration::from_secs(number)),
-        "m" => seconds(60),
-        "h" => seconds(3_600),
-        "d" => seconds(86_400),
-        "" if number == 0 => Ok(Duration::ZERO),
-        _ => Err(no_duration(text)),
-    }
-}
-
-fn no_duration(text: &str) -> String {
-    format!("`{text}` is not a duration: write a number and ms, s, m, h or d, such as 100ms")
+    // The library reads `5M` as five months, and people who write it mean minutes.
+    humantime::parse_duration(text).ok().filter(|_| !text.contains('M')).ok_or_else(|| {
+        format!("`{text}` is not a duration: write a number and ms, s, m, h or d, such as 100ms")
+    })
 }
 
 /// The name of an operator and a number of tasks, such as `count=8`.
@@ -343,23 +329,11 @@ pub(crate) fn parse_tasks(text: &str) -> Result<(String, u32), String> {
     })
 }
 
-/// A number of bytes such as `512M`.
+/// A number of bytes such as `512M` or `1.5G`. All units are powers of 1,024.
 pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
-    let number_end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(number_end);
-    let shift = match unit.to_ascii_uppercase().as_str() {
-        "" | "B" => 0,
-        "K" | "KI" | "KIB" => 10,
-        "M" | "MI" | "MIB" => 20,
-        "G" | "GI" | "GIB" => 30,
-        _ => return Err(no_bytes(text)),
-    };
-    let number: u64 = number.parse().map_err(|_| no_bytes(text))?;
-    number.checked_mul(1 << shift).ok_or_else(|| no_bytes(text))
-}
-
-fn no_bytes(text: &str) -> String {
-    format!("`{text}` is not a size: write a number and K, M or G, such as 512M")
+    let parsed = parse_size::Config::new().with_binary().parse_size(text);
+    parsed
+        .map_err(|_| format!("`{text}` is not a size: write a number and K, M or G, such as 512M"))
 }
 
 /// What a job's function returns: an error is shown to the user, and the job does not run.
@@ -398,7 +372,10 @@ mod tests {
         assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
         assert_eq!(parse_duration("0"), Ok(Duration::ZERO));
         assert!(parse_duration("7").is_err());
-        assert!(parse_duration("soon").is_err());
+        assert!(parse_duration("soon").is_err() && parse_duration("5M").is_err());
+        assert_eq!(parse_duration("1h30m"), Ok(Duration::from_secs(5_400)));
+        assert_eq!(parse_duration("2d"), Ok(Duration::from_secs(172_800)));
+        assert_eq!((parse_bytes("1.5G"), parse_bytes("7")), (Ok(3 << 29), Ok(7)));
         assert_eq!(parse_bytes("512M"), Ok(512 << 20));
         assert_eq!(parse_bytes("4g"), Ok(4 << 30));
         assert_eq!(parse_bytes("6Gi"), Ok(6 << 30), "as Kubernetes writes it");

@@ -49,12 +49,8 @@ impl Logical {
 
 /// A UUID as in RFC 9562.
 pub(super) fn uuid(bytes: &[u8]) -> Result<String, String> {
-    let bytes = bytes.try_into().map_err(|_| "is not a UUID of 16 bytes")?;
-    let mut text = format!("{:032x}", u128::from_be_bytes(bytes));
-    for index in [8, 13, 18, 23] {
-        text.insert(index, '-');
-    }
-    Ok(text)
+    let uuid = apache_avro::Uuid::from_slice(bytes).map_err(|_| "is not a UUID of 16 bytes")?;
+    Ok(uuid.to_string())
 }
 
 /// A duration as in ISO 8601, such as `P1M2DT3.004S`.

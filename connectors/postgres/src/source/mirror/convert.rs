@@ -5,6 +5,8 @@ use std::ops::RangeInclusive;
 
 use gear_connectors::internal::avro::{put_bytes, put_long};
 use gear_connectors::internal::mirror::{MirrorColumn, PrimitiveType};
+use jiff::civil::date;
+use jiff::fmt::temporal::Pieces;
 
 use crate::source::row::{bytes_of, elements_of};
 
@@ -123,8 +125,7 @@ fn put_primitive(kind: PrimitiveType, text: &str, out: &mut Vec<u8>) -> Result<(
 }
 
 fn uuid(text: &str) -> Option<u128> {
-    let mut digits = text.chars().filter(|it| *it != '-').map(|it| it.to_digit(16));
-    digits.try_fold(0, |all, it| Some(all << 4 | u128::from(it?))).filter(|_| text.len() == 36)
+    Some(text.parse::<uuid::fmt::Hyphenated>().ok()?.as_uuid().as_u128())
 }
 
 /// A `numeric` without its point. The server writes exactly the places of its scale.
@@ -137,40 +138,19 @@ fn digits(text: &str, precision: u8, scale: u8) -> Option<i128> {
     fits.then_some(if whole.starts_with('-') { -digits } else { digits })
 }
 
-/// The microseconds since 1970 of a date or a time in UTC. Those of other years than 1 to 9999 are
-/// only outside [`TIMES`].
+/// The microseconds since 1970 of a date or a time, which is in UTC unless it has an offset. Those
+/// of other years than 1 to 9999 are only outside [`TIMES`].
 fn micros(text: &str) -> Option<i64> {
     if text == "-infinity" || text.ends_with(" BC") {
         return Some(i64::MIN);
     } else if text == "infinity" || text.find('-')? > "9999".len() {
         return Some(i64::MAX);
     }
-    let text = text.strip_suffix("+00").unwrap_or(text);
-    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let number = |digits: &[u8]| {
-        digits
-            .iter()
-            .try_fold(0, |all, it| Some(10 * all + i64::from(char::from(*it).to_digit(10)?)))
-    };
-    let part = |at: usize| seconds.as_bytes().get(at..at + 2).and_then(number);
-    let days = days_from_civil(100 * part(0)? + part(2)?, part(5)?, part(8)?);
-    let of_day = match seconds.len() {
-        10 => 0,
-        19 => 3_600 * part(11)? + 60 * part(14)? + part(17)?,
-        _ => return None,
-    };
-    let missing_digits = 6_u32.checked_sub(fraction.len().try_into().ok()?)?;
-    Some(
-        days * DAY_MICROS
-            + of_day * 1_000_000
-            + number(fraction.as_bytes())? * 10_i64.pow(missing_digits),
-    )
-}
-
-/// Howard Hinnant's algorithm of this name, for years from 1 on. Its years begin in March.
-const fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 719_469
+    let pieces = Pieces::parse(text).ok()?;
+    let local = pieces.date().to_datetime(pieces.time().unwrap_or_default());
+    let offset = pieces.to_numeric_offset().map_or(0, |it| it.seconds());
+    let since_1970 = local.duration_since(date(1970, 1, 1).into()).as_micros();
+    i64::try_from(since_1970 - i128::from(offset) * 1_000_000).ok()
 }
 
 #[cfg(test)]
