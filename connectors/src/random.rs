@@ -1,7 +1,7 @@
 //! Pseudorandom numbers.
 
-pub(crate) use gear_core::random::GOLDEN;
-pub use gear_core::random::mix;
+pub(crate) use gear_core::common::random::GOLDEN;
+pub use gear_core::common::random::mix;
 
 /// The splitmix64 generator (Steele, Lea, Flood, 2014).
 #[derive(Clone, Debug)]

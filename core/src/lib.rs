@@ -23,8 +23,6 @@ pub mod api;
 #[doc(hidden)]
 pub mod app;
 #[doc(hidden)]
-pub mod backoff;
-#[doc(hidden)]
 pub mod batch;
 #[doc(hidden)]
 pub mod capture;
@@ -34,30 +32,20 @@ pub mod change;
 pub mod checkpoint;
 pub mod clock;
 #[doc(hidden)]
-pub mod collect;
+pub mod common;
 #[doc(hidden)]
 pub mod control;
 #[doc(hidden)]
 pub mod crdt;
-#[doc(hidden)]
-pub mod dag;
 pub mod dsl;
 #[doc(hidden)]
 pub mod effect;
 #[doc(hidden)]
-pub mod escape;
-#[doc(hidden)]
 pub mod executor;
-#[doc(hidden)]
-pub mod fault;
 #[doc(hidden)]
 pub mod flow;
 #[doc(hidden)]
 pub mod host;
-#[doc(hidden)]
-pub mod id;
-#[doc(hidden)]
-pub mod limits;
 #[doc(hidden)]
 pub mod link;
 #[doc(hidden)]
@@ -70,18 +58,11 @@ pub mod message;
 pub mod metrics;
 #[doc(hidden)]
 pub mod pace;
-mod progress;
-#[doc(hidden)]
-pub mod random;
-#[doc(hidden)]
-pub mod request;
 pub mod scheduler;
 #[doc(hidden)]
 pub mod stand_in;
 #[doc(hidden)]
 pub mod tail;
-#[doc(hidden)]
-pub mod tally;
 #[doc(hidden)]
 pub mod task;
 pub mod time;
@@ -89,3 +70,7 @@ pub mod time;
 pub mod wire;
 #[doc(hidden)]
 pub mod worker;
+
+// The manual shows these paths.
+#[doc(hidden)]
+pub use common::{id, request};

@@ -136,7 +136,7 @@ mod tests {
 
     use super::*;
     use crate::api::Ref;
-    use crate::limits::BATCH_BYTES;
+    use crate::common::limits::BATCH_BYTES;
 
     fn batch<T: Record>(views: impl IntoIterator<Item = T::View<'static>>) -> Batch {
         let mut batch = Batch::new(Vec::with_capacity(BATCH_BYTES), false);

@@ -1,6 +1,6 @@
 //! Any graph can be validated, explained and compared without a panic.
 
-use gear_core::dag::{Graph, diff, explain_dot, explain_text, validate, warnings};
+use gear_core::common::dag::{Graph, diff, explain_dot, explain_text, validate, warnings};
 
 /// Calls every function for the graph that the bytes encode.
 pub fn run(bytes: &[u8]) {

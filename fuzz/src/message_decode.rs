@@ -1,7 +1,7 @@
 //! Decodes bytes from a connection as control messages.
 
 use gear_core::checkpoint::record::{EpochRecord, Identity};
-use gear_core::dag::Graph;
+use gear_core::common::dag::Graph;
 use gear_core::message::{EpochStart, Partition, TaskSnapshot};
 use gear_core::wire::message::{decode_message, encode_message, message_kind};
 

@@ -2,7 +2,7 @@
 //! cut.
 
 use gear_core::control::ControlMessage;
-use gear_core::limits::BATCH_BYTES;
+use gear_core::common::limits::BATCH_BYTES;
 use gear_core::link::handshake::{Hello, Refusal, Welcome};
 use gear_core::wire::message::decode_message;
 use gear_core::wire::stream::{Decoder, WireEntry, StreamError, encode_entry, kind};

@@ -6,8 +6,8 @@ use std::io::{self, IoSlice};
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use gear_core::common::random::{GOLDEN, mix};
 use gear_core::control::Address;
-use gear_core::random::{GOLDEN, mix};
 
 use crate::driver::{Connection, Listener, ReadHalf, Transport, WriteHalf};
 

@@ -185,8 +185,8 @@ mod tests {
     use std::io;
     use std::task::{Context, Poll};
 
+    use gear_core::common::limits::BATCH_BYTES;
     use gear_core::id::{Attempt, ChannelId, Epoch};
-    use gear_core::limits::BATCH_BYTES;
     use gear_core::wire::frame::{FrameHeader, FrameKind, HEADER_BYTES, encode};
     use gear_core::wire::stream::encode_entry;
     use gear_core::wire::{Decoder, WireEntry};

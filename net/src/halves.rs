@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
-use gear_core::limits::BATCH_BYTES;
+use gear_core::common::limits::BATCH_BYTES;
 use gear_core::wire::frame::OutgoingFrame;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 

@@ -12,7 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use gear_core::limits::DIAL_TIMEOUT;
+use gear_core::common::limits::DIAL_TIMEOUT;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 

@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
-use gear_core::limits::BATCH_BYTES;
+use gear_core::common::limits::BATCH_BYTES;
 use gear_core::wire::frame::OutgoingFrame;
 use tokio::sync::Notify;
 

@@ -105,7 +105,7 @@ pub mod prelude {
     };
     pub use gear_core::clock::Watermarks;
     #[doc(inline)]
-    pub use gear_core::dag::Partitioner;
+    pub use gear_core::common::dag::Partitioner;
     pub use gear_core::dsl::{
         AsOf, Days, Flow, GraphBuilder, LocalTime, Months, Records, Session, Sliding, Stream,
         TimeWindows, Tumbling, Weeks, Within,

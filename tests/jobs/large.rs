@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
 use gear_core::api::key::{Key, key_group, task_of_group};
-use gear_core::limits::KEY_GROUPS_DEFAULT;
+use gear_core::common::limits::KEY_GROUPS_DEFAULT;
 use gear_node::prelude::*;
 
 /// The number of lines of the digest.

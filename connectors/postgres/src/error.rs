@@ -3,7 +3,7 @@
 use std::fmt;
 
 use gear_connectors::kit::Failure;
-use gear_core::escape::one_line;
+use gear_core::common::escape::one_line;
 
 use crate::sqlstate::*;
 

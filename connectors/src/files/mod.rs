@@ -48,7 +48,7 @@ pub const QUIET_POLLS_PER_SECOND: usize = 5_000;
 #[doc(hidden)]
 pub const POLLS_PER_TURN: usize = 500;
 /// How long a task waits for servers in one time slice before other tasks have theirs. The last
-/// answer comes on top, so it is far less than [`SLOW_CALL`](gear_core::limits::SLOW_CALL).
+/// answer comes on top, so it is far less than [`SLOW_CALL`](gear_core::common::limits::SLOW_CALL).
 #[doc(hidden)]
 pub const WAITED_PER_TURN: std::time::Duration = std::time::Duration::from_millis(100);
 /// How many bytes of a file are decoded or skipped in one time slice if they hold no record.

@@ -1,6 +1,6 @@
 //! Pauses before a task tries again to use a cluster.
 
-use gear_core::backoff::Backoff;
+use gear_core::common::backoff::Backoff;
 use gear_core::time::Duration;
 
 /// The pauses before a new client, after the cluster has denied access to a task that has worked

@@ -5,7 +5,7 @@ use std::fmt;
 use std::pin::pin;
 use std::time::Instant;
 
-use gear_core::backoff::Backoff;
+use gear_core::common::backoff::Backoff;
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::{Duration, Time};
 

@@ -16,12 +16,12 @@ use crate::checkpoint::plan::Guarantee;
 use crate::checkpoint::read_out;
 use crate::checkpoint::record::TaskKey;
 use crate::checkpoint::recovery::{self, RecoveryError};
+use crate::common::fault::{Fault, Faults, Rare};
+use crate::common::progress::ProgressMark;
 use crate::control::{Address, Reason};
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults, Rare};
 use crate::id::{Attempt, Epoch, ExecutorId, TaskId};
 use crate::message::{Deployment, ErrorKind, Message, TaskDeployment, TaskSnapshot};
-use crate::progress::ProgressMark;
 use crate::request::Level;
 use crate::time::Time;
 

@@ -12,12 +12,12 @@ use crate::checkpoint::coordinator::{
 };
 use crate::checkpoint::plan::{AppPlan, Guarantee};
 use crate::checkpoint::record::{AttemptRecord, ClosedRecord, EpochRecord, Record, TaskKey};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
+use crate::common::fault::Faults;
+use crate::common::limits::TERMS_PER_APP;
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::id::Token;
 use crate::id::{AppTerm, Epoch};
-use crate::master::duties::TERMS_PER_APP;
 use crate::message::Message;
 use crate::request::StoreReply;
 use crate::time::{Duration, Time, millis};

@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::control::Address;
 use crate::id::{ExecutorId, TaskId};
 use crate::time::{Duration, Time};

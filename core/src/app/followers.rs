@@ -21,9 +21,9 @@ use super::late::clocks_behind;
 use super::tasks::DeployedTasks;
 use crate::checkpoint::plan::{AppPlan, ProcessorPlan};
 use crate::clock::LAST;
-use crate::dag::graph::timed_upstream;
+use crate::common::dag::graph::timed_upstream;
+use crate::common::limits::{FOLLOWED_REPORT_EVERY, FOLLOWED_REPORT_EVERY_MAX};
 use crate::id::{ExecutorId, ProcessorId, TaskId};
-use crate::limits::{FOLLOWED_REPORT_EVERY, FOLLOWED_REPORT_EVERY_MAX};
 use crate::pace::{FollowOrder, SourceClock};
 use crate::time::{Duration, EventTime};
 
@@ -125,7 +125,7 @@ fn met_by(plan: &AppPlan, source: ProcessorId) -> BTreeSet<ProcessorId> {
 mod tests {
     use super::*;
     use crate::checkpoint::record::Identity;
-    use crate::dag::{Edge, Partitioner};
+    use crate::common::dag::{Edge, Partitioner};
     use crate::id::Attempt;
     use crate::pace::SourceClock::{Active, Ended, Follows, NoWatermarks};
 

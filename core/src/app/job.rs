@@ -8,7 +8,7 @@ use crate::api::files::Files;
 use crate::api::source::Partition;
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::Identity;
-use crate::dag::Kind;
+use crate::common::dag::Kind;
 use crate::dsl::Job;
 use crate::flow::logic::source::change_as_given;
 use crate::request::IoError;

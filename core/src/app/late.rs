@@ -17,14 +17,14 @@ use alloc::vec::Vec;
 use super::master::{AppMaster, AppRun, notice};
 use super::outcome::Failure;
 use crate::checkpoint::plan::{AppPlan, Guarantee, ProcessorPlan};
-use crate::dag::graph::timed_upstream;
+use crate::common::dag::graph::timed_upstream;
+use crate::common::fault::{Fault, Faults};
+use crate::common::tally::{DueWarning, Tally};
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults};
 use crate::flow::logic::source::is_in_any_order;
 use crate::id::{ProcessorId, TaskId};
 use crate::message::{QuarantineCount, TaskDeployment};
 use crate::request::Level;
-use crate::tally::{DueWarning, Tally};
 use crate::time::{Duration, Time};
 
 /// A job that may need a second pass starts its first epoch after this many intervals.

@@ -168,7 +168,7 @@ pub enum Failure {
     #[error(
         "this version hangs at its first records: a call of the job has held {executor} up for \
          more than {} s, and its log names the operator. Correct the job",
-        crate::limits::HANGS_AFTER.as_secs()
+        crate::common::limits::HANGS_AFTER.as_secs()
     )]
     HangsOnProbation {
         /// The executor of the call.

@@ -4,11 +4,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::backoff::Backoff;
-use crate::collect::CollectMap;
+use crate::common::backoff::Backoff;
+use crate::common::collect::CollectMap;
+use crate::common::limits::{BUSY_MAX, FORGOTTEN_AFTER, RESTARTS_MAX};
+use crate::common::progress::ProgressMark;
 use crate::id::{Epoch, TaskId};
-use crate::limits::{BUSY_MAX, FORGOTTEN_AFTER, RESTARTS_MAX};
-use crate::progress::ProgressMark;
 use crate::time::{Duration, Time};
 
 /// How often a region is deployed again after one of its tasks has failed, while the app makes no
@@ -264,8 +264,8 @@ pub(super) fn regions(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::common::limits::PROGRESS_EPOCHS;
     use crate::id::ProcessorId;
-    use crate::limits::PROGRESS_EPOCHS;
 
     fn task(processor: u32, index: u32) -> TaskId {
         TaskId { processor: ProcessorId(processor), index }

@@ -8,11 +8,11 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use crate::common::limits::HEARTBEAT_INTERVAL;
 use crate::control::{
     Address, AppOrders, AppOutcome, AppReport, DesiredState, Grant, ProcessState, ScalingAllowance,
 };
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, MasterTerm, NodeId};
-use crate::limits::HEARTBEAT_INTERVAL;
 use crate::request::shortened;
 use crate::time::Time;
 
@@ -212,7 +212,7 @@ mod tests {
     use alloc::vec;
 
     use super::*;
-    use crate::limits::REASON_CHARS_MAX;
+    use crate::common::limits::REASON_CHARS_MAX;
 
     fn grant(state: ProcessState) -> Grant {
         Grant { worker: NodeId(1), state }

@@ -17,9 +17,9 @@ use super::{AppMaster, Failure, Guarantee, RescaleResult, SavepointResult, Stage
 use super::{QuarantineReply, QuarantineRequest};
 use crate::checkpoint::coordinator;
 use crate::checkpoint::record::{EpochRecord, TaskKey};
+use crate::common::fault::Faults;
 use crate::control::{Reason, ReasonKind};
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::message::Message;
 use crate::task::QuarantineGroup;
 use crate::time::Time;
@@ -62,7 +62,7 @@ impl<F: Faults> AppMaster<F> {
     }
 
     /// Makes a savepoint of the next epoch. [`Self::savepoints_made`] returns the result under `id`
-    /// within [`SAVEPOINT_DEADLINE`](crate::limits::SAVEPOINT_DEADLINE).
+    /// within [`SAVEPOINT_DEADLINE`](crate::common::limits::SAVEPOINT_DEADLINE).
     pub(crate) fn make_savepoint(
         &mut self,
         now: Time,
@@ -79,7 +79,7 @@ impl<F: Faults> AppMaster<F> {
     }
 
     /// Replays or drops the quarantined records. [`Self::quarantine_replies`] returns the answer
-    /// under `id` within [`REPLAY_DEADLINE`](crate::limits::REPLAY_DEADLINE).
+    /// under `id` within [`REPLAY_DEADLINE`](crate::common::limits::REPLAY_DEADLINE).
     pub fn leave_quarantine(
         &mut self,
         now: Time,

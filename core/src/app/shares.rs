@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use super::master::AppMaster;
 use super::outcome::Failure;
+use crate::common::fault::Faults;
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::id::{ProcessorId, TaskId};
 use crate::message::{RecentQuarantine, TaskSnapshot};
 use crate::time::{Duration, Time};

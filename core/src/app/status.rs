@@ -11,8 +11,8 @@ use super::outcome::{AppProgress, OpenEpoch, Outcome, Stage};
 use super::regions::{Region, RegionPhase};
 use crate::checkpoint::coordinator::SlowEpoch;
 use crate::checkpoint::record::EpochRecord;
+use crate::common::fault::Faults;
 use crate::control::{AppOutcome, FoundEpoch};
-use crate::fault::Faults;
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, TaskId};
 use crate::metrics::{
     AppFigures, AuditFigures, EpochFigures, OpenFigures, ProcessFigures, ProcessorFigures,

@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 
 use super::AppMaster;
 use super::master::send;
+use crate::common::fault::Faults;
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::id::ExecutorId;
 use crate::message::Message;
 use crate::tail::{self, TailRecord};

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::master::{AppRun, AssignedBy};
 use super::regions::{Region, RegionPhase};
 use crate::checkpoint::plan::AppPlan;
-use crate::fault::{Fault, Faults, Rare};
+use crate::common::fault::{Fault, Faults, Rare};
 use crate::id::{Attempt, ExecutorId, TaskId};
 use crate::time::Time;
 

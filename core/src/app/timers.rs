@@ -6,8 +6,8 @@ use super::fleet::ExecutorFleet;
 use super::master::{AppMaster, AppRun};
 use super::regions::Region;
 use crate::checkpoint::coordinator::DeadlineCause;
+use crate::common::fault::Faults;
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::time::Time;
 
 /// A deadline of the app master.

@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use crate::api::record::type_name;
 use crate::checkpoint::record::EpochRecord;
+use crate::common::escape::one_line;
 use crate::dsl::Job;
-use crate::escape::one_line;
 use crate::flow::chain::push::Quarantined;
 
 /// How many objects are searched. Most may hold only what a source could not read.

@@ -11,9 +11,9 @@ use alloc::vec::Vec;
 
 use super::request::inherited;
 use super::{ChangeRequest, Versions};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
+use crate::common::dag::Graph;
 use crate::control::{AppOutcome, AppSpec, AppStatus, DesiredState, JobArguments};
-use crate::dag::Graph;
 
 /// What a user declares.
 #[derive(Clone, Debug, Default)]
@@ -171,8 +171,8 @@ fn words(all: Vec<String>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::common::dag::{Kind, Processor};
     use crate::control::Resources;
-    use crate::dag::{Kind, Processor};
     use crate::id::AppId;
 
     fn spec(arguments: &str, executors: u32, memory: u64) -> AppSpec {

@@ -11,11 +11,11 @@ use super::{ChangeRefusal, ChangeRequest};
 use crate::checkpoint::EpochRecord;
 use crate::checkpoint::history::History;
 use crate::checkpoint::recovery::{LeftBehind, left_behind};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
+use crate::common::dag::part::has_same_streams;
+use crate::common::dag::scale::find;
+use crate::common::dag::{Graph, Kind, part};
 use crate::control::{AppOutcome, AppSpec, JobArguments, TargetId};
-use crate::dag::part::has_same_streams;
-use crate::dag::scale::find;
-use crate::dag::{Graph, Kind, part};
 use crate::id::{AppId, ProcessorId};
 
 /// What the binary of a version says about its job.

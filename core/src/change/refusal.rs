@@ -2,8 +2,8 @@
 
 use alloc::string::String;
 
+use crate::common::dag::{PartError, ScaleError};
 use crate::control::ExecutorRange;
-use crate::dag::{PartError, ScaleError};
 use crate::id::AppId;
 
 /// Why a change is not possible. A text names no command and no option: the caller adds them.

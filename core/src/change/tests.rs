@@ -6,8 +6,8 @@ use super::*;
 use crate::api::sink::ObjectRef;
 use crate::checkpoint::EpochRecord;
 use crate::checkpoint::record::TaskKey;
+use crate::common::dag::{Edge, Graph, Kind, Partitioner, Port, Processor};
 use crate::control::{AppOutcome, AppSpec, JobArguments};
-use crate::dag::{Edge, Graph, Kind, Partitioner, Port, Processor};
 use crate::id::{AppId, LogNumber, ProcessorId};
 use crate::message::TaskSnapshot;
 

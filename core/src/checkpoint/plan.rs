@@ -10,10 +10,10 @@ use core::fmt;
 use crate::api::operator::StateScope;
 use crate::api::source::{EarlierPlace, Partition};
 use crate::checkpoint::record::{EpochRecord, Identity, TaskKey};
-use crate::dag::graph::joined_tasks;
-use crate::dag::{Edge, Graph};
+use crate::common::dag::graph::joined_tasks;
+use crate::common::dag::{Edge, Graph};
+use crate::common::limits::{EPOCH_INTERVAL_DEFAULT, KEY_GROUPS_DEFAULT};
 use crate::id::{AppTerm, ExecutorId, ProcessorId, TaskId};
-use crate::limits::{EPOCH_INTERVAL_DEFAULT, KEY_GROUPS_DEFAULT};
 use crate::time::Duration;
 
 /// An app, as its app master runs it.
@@ -368,7 +368,7 @@ mod tests {
     use alloc::vec;
 
     use super::*;
-    use crate::dag::{Kind, Processor};
+    use crate::common::dag::{Kind, Processor};
     use crate::message::TaskSnapshot;
 
     /// The thread of each task, processor by processor.

@@ -11,7 +11,7 @@ use alloc::string::{String, ToString};
 
 use serde::{Deserialize, Serialize};
 
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::id::Epoch;
 
 /// The objects of the quarantine as of an epoch.

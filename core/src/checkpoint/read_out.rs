@@ -6,8 +6,8 @@ use alloc::vec::Vec;
 
 use crate::checkpoint::plan::{AppPlan, ProcessorPlan};
 use crate::checkpoint::record::EpochRecord;
-use crate::collect::CollectMap;
-use crate::dag::{Partitioner, TABLE_INPUT};
+use crate::common::collect::CollectMap;
+use crate::common::dag::{Partitioner, TABLE_INPUT};
 use crate::id::{ProcessorId, TaskId};
 use crate::message::TaskDeployment;
 
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
     use crate::api::source::Partition;
     use crate::checkpoint::record::Identity;
-    use crate::dag::Edge;
+    use crate::common::dag::Edge;
     use crate::message::TaskSnapshot;
 
     /// The first processors are sources.

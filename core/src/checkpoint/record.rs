@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::quarantine::QuarantineIndex;
 use crate::api::sink::ObjectRef;
+use crate::common::limits::LOG_NUMBER_MAX;
 use crate::id::{AppTerm, Attempt, Epoch, LogNumber};
-use crate::limits::LOG_NUMBER_MAX;
 use crate::message::TaskSnapshot;
 
 /// The first bytes of every record.

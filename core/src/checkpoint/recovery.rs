@@ -16,8 +16,8 @@ use crate::api::source::{
     ARRIVALS, Partition, WHOLE_SOURCE, called, group, grows, is_real_partition,
 };
 use crate::checkpoint::plan::{AppPlan, Guarantee, ProcessorPlan};
+use crate::common::limits::EPOCHS_SKIPPED_AT_FALL_BACK;
 use crate::id::{Epoch, LogNumber, TaskId};
-use crate::limits::EPOCHS_SKIPPED_AT_FALL_BACK;
 use crate::message::{TaskDeployment, TaskSnapshot};
 
 /// The epoch from which an app continues.

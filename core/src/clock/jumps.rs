@@ -18,7 +18,7 @@
 use alloc::vec::Vec;
 
 use super::far::{FarRecord, ahead};
-use crate::limits::{
+use crate::common::limits::{
     CLOCK_ERROR_MAX, JUMP_RECORDS, JUMP_RECORDS_FIRST, JUMP_SILENCE, JUMP_STANDSTILL,
 };
 use crate::time::{Duration, EventTime, Time, WallTime};
@@ -400,7 +400,7 @@ mod tests {
 
     use super::super::{PartitionClocks, Watermarks};
     use super::*;
-    use crate::limits::JUMP_MAX_DEFAULT;
+    use crate::common::limits::JUMP_MAX_DEFAULT;
     use crate::time::{hours, seconds};
 
     /// The time of the machine, in seconds.

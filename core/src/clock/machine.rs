@@ -1,7 +1,7 @@
 //! Event time that continues with the machine's clock: that of records which have the time of their
 //! arrival, and that of a source in which nothing comes any more.
 
-use crate::limits::CLOCK_STEP;
+use crate::common::limits::CLOCK_STEP;
 use crate::time::{Duration, EventTime, Time, WallTime};
 
 /// The time of records that arrive now.

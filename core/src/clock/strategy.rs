@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use core::fmt;
 
-use crate::limits::JUMP_MAX_DEFAULT;
+use crate::common::limits::JUMP_MAX_DEFAULT;
 use crate::time::{Duration, EventTime};
 
 /// How watermarks follow from the records of a source.

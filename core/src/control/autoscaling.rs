@@ -9,8 +9,8 @@ use core::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::common::limits::EXECUTORS_PER_APP_MAX;
 use crate::id::{AppId, ExecutorId};
-use crate::limits::EXECUTORS_PER_APP_MAX;
 use crate::time::Duration;
 
 /// The fewest and the most executors of an app that follows its load. It is written as `2..16`.

@@ -5,7 +5,7 @@ use alloc::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Lattice;
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 
 /// Joined key by key. Removed keys stay removed. Each number is given to only one thing, so no
 /// stamp is needed to distinguish a removed key from a later insertion. Removed numbers are stored

@@ -17,7 +17,8 @@ use crate::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTarget, Si
 use crate::api::source::{
     Advance, EarlierPlace, Partition, Source, SourceConnector, SourceContext,
 };
-use crate::dag::{self, Graph, GraphError, GraphWarning, Kind};
+use crate::common::dag::{self, Graph, GraphError, GraphWarning, Kind};
+use crate::common::limits::KEY_GROUPS_DEFAULT;
 use crate::dsl::builder::{DraftProcessor, JobBuilder, JobError, SharedBuilder};
 use crate::dsl::chain::FromSource;
 use crate::dsl::checks::{left_out, unread_outputs};
@@ -27,7 +28,6 @@ use crate::dsl::stand_ins::Replacer;
 use crate::dsl::stream::Stream;
 use crate::flow::logic::Factory;
 use crate::id::{Attempt, Epoch, ProcessorId};
-use crate::limits::KEY_GROUPS_DEFAULT;
 use crate::request::{IoError, IoRequest};
 use crate::stand_in::{AnyReader, EncodedRecord, EncodingReader, ErasedType};
 use crate::time::{EventTime, Time, WallTime};

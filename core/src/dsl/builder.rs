@@ -9,8 +9,10 @@ use core::cell::RefCell;
 
 use crate::api::operator::StateScope;
 use crate::api::record::{Record, type_name};
-use crate::collect::CollectMap;
-use crate::dag::{Edge, Graph, GraphWarning, Kind, Partitioner, Port, Processor, TABLE_INPUT};
+use crate::common::collect::CollectMap;
+use crate::common::dag::{
+    Edge, Graph, GraphWarning, Kind, Partitioner, Port, Processor, TABLE_INPUT,
+};
 use crate::dsl::app::{RecordType, SinkInfo, SourceInfo};
 use crate::dsl::checks::StreamFacts;
 pub use crate::dsl::error::JobError;

@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::sync::atomic::Ordering;
 
-use crate::dag::{Graph, GraphWarning, LATE_OUTPUT, Partitioner};
+use crate::common::dag::{Graph, GraphWarning, LATE_OUTPUT, Partitioner};
 use crate::dsl::app::SourceInfo;
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobBuilder, JobError, UpstreamLink};
 use crate::dsl::model::{Model, ModelNode, ModelOp};

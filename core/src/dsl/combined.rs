@@ -8,7 +8,7 @@ use core::marker::PhantomData;
 use crate::api::key::Key;
 use crate::api::record::Record;
 use crate::api::window::Window;
-use crate::dag::Partitioner;
+use crate::common::dag::Partitioner;
 use crate::dsl::builder::EdgeChoice;
 use crate::dsl::chain::{Aggregated, Flow, Windowed};
 use crate::dsl::keyed::KeyedStream;

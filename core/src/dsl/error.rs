@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-use crate::dag::GraphError;
+use crate::common::dag::GraphError;
 
 /// A mistake in a job.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

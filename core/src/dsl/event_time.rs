@@ -7,7 +7,7 @@ use core::marker::PhantomData;
 
 use crate::api::record::{Record, encoded, type_name};
 use crate::clock::{Strategy, Watermarks};
-use crate::dag::Kind;
+use crate::common::dag::Kind;
 use crate::dsl::builder::JobError;
 use crate::dsl::chain::{Flow, Timed, Watched};
 use crate::dsl::model::ModelOp;

@@ -9,7 +9,7 @@ use core::marker::PhantomData;
 use crate::api::either::Either;
 use crate::api::key::Key;
 use crate::api::record::{Owned, Record, encoded, type_name};
-use crate::dag::LATE_OUTPUT;
+use crate::common::dag::LATE_OUTPUT;
 use crate::dsl::builder::DraftProcessor;
 use crate::dsl::chain::{Flow, FromInput, Processed};
 use crate::dsl::join::{EitherStream, tagging};

@@ -9,7 +9,7 @@ use crate::api::either::Either;
 use crate::api::key::Key;
 use crate::api::process::Process;
 use crate::api::record::{Owned, Record, encoded, type_name};
-use crate::dag::LATE_OUTPUT;
+use crate::common::dag::LATE_OUTPUT;
 use crate::dsl::builder::JobError;
 use crate::dsl::chain::{Flow, FromInput, Joined, Ordered, Processed, Tagged, WithLate};
 use crate::dsl::expiring::ExpiringStream;

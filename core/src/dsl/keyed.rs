@@ -11,7 +11,7 @@ use crate::api::key::Key;
 use crate::api::process::Process;
 use crate::api::record::{Owned, Record, encoded};
 use crate::api::state::State;
-use crate::dag::{LATE_OUTPUT, Partitioner, Port};
+use crate::common::dag::{LATE_OUTPUT, Partitioner, Port};
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobError, SharedBuilder, UpstreamLink};
 use crate::dsl::chain::{
     Aggregated, Distinct, Flow, FromInput, Ordered, Processed, Sessions, Windowed, WithLate,

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 use crate::api::operator::Operator;
-use crate::dag::Partitioner;
+use crate::common::dag::Partitioner;
 use crate::dsl::app::App;
 use crate::dsl::builder::{EdgeChoice, SharedBuilder};
 use crate::dsl::chain::{Flow, Operated};

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use crate::api::key::Key;
 use crate::api::record::Record;
-use crate::dag::Partitioner;
+use crate::common::dag::Partitioner;
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobBuilder, JobError, UpstreamLink};
 use crate::dsl::chain::Flow;
 use crate::dsl::keyed::KeyedStream;

@@ -11,7 +11,7 @@ use crate::api::dead_letter::DeadLetter;
 use crate::api::key::Key;
 use crate::api::record::{Meta, Owned, Record, Ref, encoded, type_name};
 use crate::api::sink::{Sink, SinkConnector, SinkTask};
-use crate::dag::{Kind, Partitioner, Port};
+use crate::common::dag::{Kind, Partitioner, Port};
 use crate::dsl::app::SinkInfo;
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobError, SharedBuilder, UpstreamLink};
 use crate::dsl::chain::{FilterMapped, Filtered, FlatMapped, Flow, FromInput, Mapped, TryMapped};

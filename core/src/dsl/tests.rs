@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::marker::PhantomData;
 
-use crate::dag::Kind;
+use crate::common::dag::Kind;
 use crate::dsl::builder::{DraftProcessor, JobError, SharedBuilder};
 use crate::dsl::chain::FromInput;
 use crate::dsl::model::ModelOp;

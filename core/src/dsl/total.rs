@@ -7,7 +7,7 @@ use core::marker::PhantomData;
 
 use crate::api::key::Key;
 use crate::api::record::{Owned, Record, encoded, type_name};
-use crate::dag::LATE_OUTPUT;
+use crate::common::dag::LATE_OUTPUT;
 use crate::dsl::chain::{Aggregated, Flow};
 use crate::dsl::expiring::ExpiringStream;
 use crate::dsl::keyed::KeyedStream;

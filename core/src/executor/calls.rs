@@ -6,8 +6,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{Executor, HostedTask};
+use crate::common::fault::Faults;
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::id::{Attempt, Epoch};
 use crate::metrics::own::OwnMetrics;
 use crate::request::{Level, Notice};

@@ -7,10 +7,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{Executor, Program};
-use crate::dag::part::has_same_streams;
-use crate::dag::{Edge, Graph, Kind, Processor};
+use crate::common::dag::part::has_same_streams;
+use crate::common::dag::{Edge, Graph, Kind, Processor};
+use crate::common::fault::Faults;
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::flow::logic::{Factory, Logic, TaskInfo};
 use crate::flow::outputs::Outputs;
 use crate::id::{AppTerm, Attempt, TaskId};

@@ -4,8 +4,8 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::Executor;
+use crate::common::fault::{Fault, Faults};
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults};
 use crate::request::{Level, Notice};
 
 /// The tasks aim at this percentage of the budget. The rest is for what they do not count, such as

@@ -25,10 +25,10 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use self::time_slices::{ParkedTask, SlowStep};
-use crate::collect::CollectMap;
-use crate::dag::Graph;
+use crate::common::collect::CollectMap;
+use crate::common::dag::Graph;
+use crate::common::fault::{Fault, Faults, NoFaults};
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults, NoFaults};
 use crate::flow::logic::{Factory, TaskInfo};
 use crate::flow::outputs::Outputs;
 use crate::flow::outputs::dead_letters::DeadLetters;

@@ -130,7 +130,7 @@ mod tests {
 
     use super::*;
     use crate::api::files::NoFiles;
-    use crate::dag::Graph;
+    use crate::common::dag::Graph;
     use crate::executor::Executor;
     use crate::executor::endless::EndlessSource;
     use crate::flow::chain::push::Guard;

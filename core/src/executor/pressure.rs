@@ -6,14 +6,14 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::Executor;
-use crate::dag::graph::upstream;
-use crate::effect::Effect;
-use crate::fault::{Faults, Rare};
-use crate::id::ProcessorId;
-use crate::limits::{
+use crate::common::dag::graph::upstream;
+use crate::common::fault::{Faults, Rare};
+use crate::common::limits::{
     ALLOWANCE_PARTS, PACE_INTERVAL, PACE_REPEAT, PRESSURE_CHECKS, PRESSURE_HIGH_PARTS,
     PRESSURE_PARTS,
 };
+use crate::effect::Effect;
+use crate::id::ProcessorId;
 use crate::message::Message;
 use crate::pace::{LeadLimit, PaceOrder, PaceReport, StatePressure};
 use crate::request::Place;

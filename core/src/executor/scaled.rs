@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 
 use super::wiring::{input_channels, outputs, store_prefix};
 use super::{Executor, HostedTask, Program};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
+use crate::common::fault::{Fault, Faults};
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults};
 use crate::id::{AppTerm, Attempt, ExecutorId, TaskId};
 use crate::message::Deployment;
 use crate::task::World;

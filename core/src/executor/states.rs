@@ -9,12 +9,12 @@ use super::Program;
 use super::wiring::task_parts;
 use crate::api::files::NoFiles;
 use crate::api::sink::IoQueue;
-use crate::collect::CollectMap;
-use crate::dag::Kind;
+use crate::common::collect::CollectMap;
+use crate::common::dag::Kind;
+use crate::common::limits::KEY_GROUPS_DEFAULT;
 use crate::flow::logic::{Cx, Logic, SnapshotOrder};
 use crate::flow::state::{SnapshotReader, SnapshotWriter};
 use crate::id::{AppTerm, Attempt, Epoch, ProcessorId, TaskId};
-use crate::limits::KEY_GROUPS_DEFAULT;
 use crate::time::{Time, WallTime};
 
 impl Program {

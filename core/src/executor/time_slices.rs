@@ -4,11 +4,11 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use super::{Activity, ChannelRoute, Executor, HostedTask};
+use crate::common::fault::Faults;
+use crate::common::limits::{BATCH_BYTES, CHANNELS_PER_STEP, RECORD_BYTES_MAX, STEP_TARGET};
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::flow::chain::push::Pause;
 use crate::id::{ExecutorId, TaskId};
-use crate::limits::{BATCH_BYTES, CHANNELS_PER_STEP, RECORD_BYTES_MAX, STEP_TARGET};
 use crate::message::{Item, Message};
 use crate::request::Place;
 use crate::task::error::TaskError;

@@ -5,8 +5,8 @@
 
 use alloc::collections::BTreeMap;
 
+use crate::common::limits::{SLOW_CALL, STANDSTILL};
 use crate::id::TaskId;
-use crate::limits::{SLOW_CALL, STANDSTILL};
 use crate::time::{Duration, Time};
 
 /// A task whose time slices are slow is named again after this time.

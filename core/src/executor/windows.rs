@@ -21,14 +21,14 @@ use alloc::vec;
 
 use super::wiring::task_count;
 use super::{ChannelRoute, Executor, HostedTask};
-use crate::dag::Graph;
-use crate::fault::{Faults, Rare};
-use crate::flow::outputs::{DelayBounds, ReaderKind};
-use crate::id::{ChannelId, ExecutorId, TaskId};
-use crate::limits::{
+use crate::common::dag::Graph;
+use crate::common::fault::{Faults, Rare};
+use crate::common::limits::{
     CHANNEL_IN_FLIGHT_TARGET, CHANNEL_RECORDS_MIN, CHANNEL_TARGETS_MAX, CHANNEL_WINDOW_BYTES,
     CHANNELS_PER_STEP, READER_RECORDS_MIN, WAITING_MEMORY_PARTS,
 };
+use crate::flow::outputs::{DelayBounds, ReaderKind};
+use crate::id::{ChannelId, ExecutorId, TaskId};
 
 impl<F: Faults> Executor<F> {
     /// Sets the windows of the channels on which new tasks will send to tasks of the same process.
@@ -157,8 +157,8 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::*;
+    use crate::common::limits::BATCH_BYTES_MIN;
     use crate::executor::Program;
-    use crate::limits::BATCH_BYTES_MIN;
     use crate::task::{QuarantinePolicy, TaskOptions};
 
     const GIB: usize = 1 << 30;

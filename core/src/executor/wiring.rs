@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::Program;
-use crate::dag::{Graph, Kind};
+use crate::common::dag::{Graph, Kind};
 use crate::flow::logic::TaskInfo;
 use crate::flow::outputs::{OutputEdge, Outputs};
 use crate::id::{AppTerm, Attempt, ChannelId, ProcessorId, TaskId};

@@ -17,13 +17,13 @@ use crate::app::reports::{MasterReports, OrderChange};
 use crate::app::{AppMaster, Failure, Outcome, QuarantineRequest};
 use crate::checkpoint::LogError;
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
+use crate::common::limits::{GRACE, PROGRESS_EPOCHS, SUCCESSOR_INTERVAL};
 use crate::control::{
     Address, AppOutcome, AppReport, AppSpec, ControlMessage, DesiredState, HealthMessage,
     LaunchOrder, Peer, Reason, Role,
 };
 use crate::effect::Effect;
 use crate::id::{AppId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId};
-use crate::limits::{GRACE, PROGRESS_EPOCHS, SUCCESSOR_INTERVAL};
 use crate::link::handshake::{ConnectionPurpose, Refusal};
 use crate::link::{Link, LinkEvent};
 use crate::message::{Input, Message};
@@ -158,7 +158,7 @@ impl<F: Faults> AppProcess<F> {
     }
 
     /// Lets an app with a range of executors follow its load. `followers` are the processors that
-    /// have one task for each executor, as [`fit_to_range`](crate::dag::fit_to_range) finds them.
+    /// have one task for each executor, as [`fit_to_range`](crate::common::dag::fit_to_range) finds them.
     #[must_use]
     pub fn autoscaled(mut self, spec: &AppSpec, followers: BTreeSet<ProcessorId>) -> Self {
         if let Some(range) = spec.range() {

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use super::process::ProcessEffect;
 use super::sockets::{ConnectionEvent, SocketTable, write_effect};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::control::health::{CHECK_TIMEOUT, brief};
 use crate::control::{Address, HealthMessage, Peer};
 use crate::id::{ConnectionId, NodeId, Token};

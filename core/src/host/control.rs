@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 
 use super::process::ProcessEffect;
 use super::sockets::{SocketTable, write_effect};
-use crate::control::{Address, ControlMessage, Peer};
-use crate::id::ConnectionId;
-use crate::limits::{
+use crate::common::limits::{
     CONTROL_QUEUE_MAX, CONTROL_QUEUED_BYTES_MAX, DIAL_BACKOFF, GRACE, PING_INTERVAL, SILENCE_MAX,
 };
+use crate::control::{Address, ControlMessage, Peer};
+use crate::id::ConnectionId;
 use crate::link::handshake::{ConnectionPurpose, Hello, PeerStanding};
 use crate::request::{Level, Notice};
 use crate::time::Time;

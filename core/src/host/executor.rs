@@ -13,12 +13,12 @@ use super::lost::LostExecutors;
 use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::sockets::{ConnectionEvent, LocalIdentity, SocketTable};
 use super::{Fault, Faults};
+use crate::common::limits::FIGURES_INTERVAL;
 use crate::control::health::COMPLAINTS_MAX;
 use crate::control::{Address, LaunchOrder, Peer, Role};
 use crate::effect::Effect;
 use crate::executor::{Activity, Executor, PreparedState, Program};
 use crate::id::{AppId, AppTerm, ConnectionId, ExecutorId, Incarnation, TaskId};
-use crate::limits::FIGURES_INTERVAL;
 use crate::link::handshake::{
     AcceptRules, ConnectionPurpose, Hello, PeerStanding, Refusal, Welcome,
 };

@@ -24,4 +24,4 @@ pub use node::{NodeConfig, NodeProcess};
 pub use read_ahead::ReadAhead;
 pub use watchdog::PulseProcess;
 
-pub use crate::fault::{Fault, Faults, NoFaults, Rare};
+pub use crate::common::fault::{Fault, Faults, NoFaults, Rare};

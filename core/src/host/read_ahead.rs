@@ -19,14 +19,14 @@ use crate::api::sink::ObjectRef;
 use crate::app::{EXECUTORS_WAIT, seat_among};
 use crate::checkpoint::record::{EpochRecord, FOLDER, Record, TaskKey, number_of, object_name};
 use crate::checkpoint::retention::is_sst_file;
-use crate::control::{LaunchOrder, Role};
-use crate::dag::Kind;
-use crate::executor::{PreparedState, Program};
-use crate::id::{AppTerm, LogNumber, TaskId, Token};
-use crate::limits::{
+use crate::common::dag::Kind;
+use crate::common::limits::{
     READ_AHEAD_BYTES_MIN, READ_AHEAD_LOOK_INTERVAL, READ_AHEAD_LOOK_MAX, READ_AHEAD_MAX,
     READ_AHEAD_OBJECTS_MAX, READ_AHEAD_ROUNDS_MAX,
 };
+use crate::control::{LaunchOrder, Role};
+use crate::executor::{PreparedState, Program};
+use crate::id::{AppTerm, LogNumber, TaskId, Token};
 use crate::master::duties::{START_PATIENCE, lowest_inherited_term};
 use crate::request::{StoreReply, StoreRequest};
 use crate::time::{Duration, Time};
@@ -331,8 +331,8 @@ mod tests {
 
     use super::*;
     use crate::checkpoint::record::{ClosedRecord, Fence, Identity};
+    use crate::common::dag::{Graph, Processor};
     use crate::control::{AppSpec, ProcessId};
-    use crate::dag::{Graph, Processor};
     use crate::id::{AppId, Epoch, ExecutorId};
     use crate::message::TaskSnapshot;
     use crate::task::{QuarantinePolicy, TaskOptions};

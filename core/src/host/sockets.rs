@@ -6,9 +6,9 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::process::{ACCEPTED, ProcessEffect, ProcessInput};
+use crate::common::limits::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, REFUSALS_TOLD_MAX, STRANGERS_MAX};
 use crate::control::{Address, Peer};
 use crate::id::{AppTerm, ConnectionId};
-use crate::limits::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, REFUSALS_TOLD_MAX, STRANGERS_MAX};
 use crate::link::handshake::{AcceptRules, ConnectionPurpose, Hello, Refusal, VERSIONS, Welcome};
 use crate::request::{Level, Notice};
 use crate::time::Time;

@@ -14,18 +14,18 @@ use crate::api::files::{FileInfo, Files};
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::Identity;
 use crate::checkpoint::recovery::RecoveryError;
+use crate::common::fault::NoFaults;
+use crate::common::limits::{
+    HANDSHAKE_TIMEOUT, HEARTBEAT_INTERVAL, MESSAGE_BYTES_MAX, PING_INTERVAL, SILENCE_MAX,
+    STRANGERS_MAX,
+};
 use crate::control::{
     Address, AppSpec, ClientRequest, ControlMessage, LaunchOrder, Peer, ProcessId, Role,
 };
-use crate::fault::NoFaults;
 use crate::flow::chain::push::Unguarded;
 use crate::id::{
     AppId, AppTerm, Attempt, ConnectionId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId,
     RequestId, TaskId,
-};
-use crate::limits::{
-    HANDSHAKE_TIMEOUT, HEARTBEAT_INTERVAL, MESSAGE_BYTES_MAX, PING_INTERVAL, SILENCE_MAX,
-    STRANGERS_MAX,
 };
 use crate::link::handshake::{
     AcceptRules, ConnectionPurpose, PeerStanding, Refusal, VERSIONS, Versions, Welcome,

@@ -12,9 +12,9 @@ use alloc::vec::Vec;
 use super::control::ControlLines;
 use super::process::{Process, ProcessEffect, ProcessInput};
 use super::sockets::{ConnectionEvent, LocalIdentity, SocketTable};
+use crate::common::limits::{FILE_READ_MAX, HEARTBEAT_INTERVAL};
 use crate::control::{ControlMessage, LaunchOrder, Peer, Role};
 use crate::id::NodeId;
-use crate::limits::{FILE_READ_MAX, HEARTBEAT_INTERVAL};
 use crate::task::World;
 use crate::time::Time;
 

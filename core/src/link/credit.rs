@@ -19,11 +19,11 @@
 //! A sender can send while it has any credit. So it can also send a record that is larger than the
 //! window. Then it sends nothing more until the receiver has processed this record.
 
-use crate::id::{Attempt, ChannelId};
-use crate::limits::{
+use crate::common::limits::{
     ACKNOWLEDGE_DELAY, CHANNEL_CREDIT_PARTS, CHANNEL_IN_FLIGHT_TARGET, CHANNEL_WINDOW_BYTES,
     CHANNEL_WINDOW_BYTES_MAX, CHANNEL_WINDOW_BYTES_MIN,
 };
+use crate::id::{Attempt, ChannelId};
 use crate::time::{Duration, Time};
 #[cfg(test)]
 use alloc::boxed::Box;
@@ -267,7 +267,7 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::*;
-    use crate::limits::RECORD_BYTES_MAX;
+    use crate::common::limits::RECORD_BYTES_MAX;
 
     const BATCH: u64 = 64 * 1_024;
     const LEAST: u64 = CHANNEL_WINDOW_BYTES_MIN as u64;

@@ -2,8 +2,10 @@
 
 use alloc::boxed::Box;
 
+use crate::common::limits::{
+    BUSY_MAX, CHANNEL_WINDOW_BYTES_MAX, LINK_ENTRIES_MAX, LINK_MESSAGE_BYTES_MAX,
+};
 use crate::id::{Attempt, ChannelId};
-use crate::limits::{BUSY_MAX, CHANNEL_WINDOW_BYTES_MAX, LINK_ENTRIES_MAX, LINK_MESSAGE_BYTES_MAX};
 use crate::wire::item::ItemError;
 use crate::wire::message::MessageError;
 use crate::wire::stream::StreamError;

@@ -250,8 +250,8 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::*;
+    use crate::common::limits::HANDSHAKE_BYTES_MAX;
     use crate::id::{AppId, ExecutorId};
-    use crate::limits::HANDSHAKE_BYTES_MAX;
     use crate::wire::message::decode_message;
     use crate::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 

@@ -4,8 +4,8 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use crate::common::limits::ACKNOWLEDGE_DELAY;
 use crate::id::{Attempt, ChannelId};
-use crate::limits::ACKNOWLEDGE_DELAY;
 use crate::link::audit::Audit;
 use crate::link::credit::{CreditWindow, ReceiverFigures};
 use crate::link::entry::{ArrivedUpTo, ChannelAck};

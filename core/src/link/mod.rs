@@ -70,13 +70,13 @@ pub(crate) use credit::check_credit;
 pub use credit::{ReceiverFigures, SenderFigures};
 pub(crate) use error::{LinkError, LostReason};
 
-use crate::control::Peer;
-use crate::fault::{Fault, Faults, NoFaults, Rare};
-use crate::id::{ChannelId, Epoch};
-use crate::limits::{
+use crate::common::fault::{Fault, Faults, NoFaults, Rare};
+use crate::common::limits::{
     ACKNOWLEDGE_BYTES, CHANNEL_CREDIT_PARTS, CHANNEL_WINDOW_BYTES_MAX, CHANNEL_WINDOW_BYTES_MIN,
     DIAL_BACKOFF, DIAL_TIMEOUT, GRACE, HEARTBEAT_INTERVAL, LINK_BROKEN_MAX, TRANSMIT_BYTES,
 };
+use crate::control::Peer;
+use crate::id::{ChannelId, Epoch};
 use crate::link::audit::Audit;
 use crate::link::credit::CreditWindow;
 use crate::link::entry::{ArrivedUpTo, NumberedMessage, ResumeMessage};

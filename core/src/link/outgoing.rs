@@ -10,11 +10,11 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::id::{Attempt, ChannelId, Epoch};
-use crate::limits::{
+use crate::common::limits::{
     BATCH_BYTES, CHANNEL_WINDOW_BYTES_MAX, LINK_ENTRIES_MAX, LINK_ENTRIES_OF_CHANNEL_MAX,
     LINK_MESSAGE_BYTES_MAX, POOL_BUFFERS_MAX,
 };
+use crate::id::{Attempt, ChannelId, Epoch};
 use crate::link::audit::Audit;
 use crate::link::credit::SenderFigures;
 use crate::link::entry::{ArrivedUpTo, ChannelAck, NumberedRef};

@@ -10,9 +10,9 @@
 use alloc::vec::Vec;
 
 use super::{Link, LinkError, LinkEvent, LostReason};
-use crate::fault::{Fault, Faults};
+use crate::common::fault::{Fault, Faults};
+use crate::common::limits::BATCH_BYTES;
 use crate::id::{Attempt, ChannelId};
-use crate::limits::BATCH_BYTES;
 use crate::message::Message;
 use crate::time::Time;
 

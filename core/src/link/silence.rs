@@ -6,8 +6,8 @@
 //! [`BUSY_MAX`].
 
 use super::{Link, LinkState, LostReason};
-use crate::fault::Faults;
-use crate::limits::{BUSY_MAX, HEARTBEAT_INTERVAL, HEARTBEATS_MISSED_MAX, PULSE_SILENCE};
+use crate::common::fault::Faults;
+use crate::common::limits::{BUSY_MAX, HEARTBEAT_INTERVAL, HEARTBEATS_MISSED_MAX, PULSE_SILENCE};
 use crate::time::{Duration, Time};
 
 impl<F: Faults> Link<F> {

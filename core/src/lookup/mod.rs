@@ -18,7 +18,7 @@ use crate::checkpoint::history::{Records, settle};
 use crate::checkpoint::record::{EpochRecord, Record};
 use crate::checkpoint::retention::STATE;
 use crate::checkpoint::savepoint;
-use crate::fault::{Fault, Faults, NoFaults};
+use crate::common::fault::{Fault, Faults, NoFaults};
 use crate::flow::state::entries::{ChainObject, entries};
 pub use crate::flow::state::entries::{Entry, EntryLengths, Stored};
 use crate::flow::state::lsm::{is_lsm, is_sst_file};

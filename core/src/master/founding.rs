@@ -10,9 +10,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
+use crate::common::fault::{Fault, Faults};
 use crate::control::Address;
-use crate::fault::{Fault, Faults};
 use crate::id::NodeId;
 use crate::time::Duration;
 
@@ -243,7 +243,7 @@ mod tests {
     use alloc::vec;
 
     use super::*;
-    use crate::fault::NoFaults;
+    use crate::common::fault::NoFaults;
 
     fn at(node: u64) -> Address {
         Address(format!("host-{node}:7400"))

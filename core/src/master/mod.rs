@@ -27,11 +27,11 @@ use quorum::{
 };
 use state::State;
 
+use crate::common::fault::{Fault, Faults, NoFaults};
 use crate::control::{
     Address, AppOrders, AppReport, ClientRequest, ClusterStatus, ControlMessage, Peer, Reply,
     WorkerOrders, WorkerStatus,
 };
-use crate::fault::{Fault, Faults, NoFaults};
 use crate::id::{Incarnation, MasterTerm, NodeId, RequestId, Token};
 use crate::request::{DiskReply, DiskRequest, Notice};
 use crate::scheduler::Scheduler;

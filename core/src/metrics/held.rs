@@ -16,8 +16,8 @@ use crate::api::source::{
     FOLLOWS_CLOCK, IDLE_PARTITIONS, SILENT_SINCE, UNANSWERED_SINCE, WAITS_FOR_END,
 };
 use crate::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
-use crate::dag::Edge;
-use crate::dag::graph::timed_upstream;
+use crate::common::dag::Edge;
+use crate::common::dag::graph::timed_upstream;
 use crate::id::{ProcessorId, TaskId};
 use crate::time::{Duration, EventTime, WallTime};
 
@@ -238,7 +238,7 @@ mod tests {
 
     use super::*;
     use crate::api::ConnectorFigure;
-    use crate::dag::Partitioner;
+    use crate::common::dag::Partitioner;
 
     fn task(processor: u32, index: u32) -> TaskId {
         TaskId { processor: ProcessorId(processor), index }

@@ -12,7 +12,7 @@ use crate::api::record::Meta;
 use crate::api::source::{
     Advance, Partition, Probed, ReadOrder, Samples, Source, SourceConnector, SourceContext,
 };
-use crate::limits::{PACE_REPEAT, SAMPLES_FURTHER};
+use crate::common::limits::{PACE_REPEAT, SAMPLES_FURTHER};
 use crate::request::IoError;
 use crate::time::{Duration, Time};
 

@@ -5,7 +5,7 @@ use alloc::collections::VecDeque;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::fault::{Fault, Faults};
+use crate::common::fault::{Fault, Faults};
 use crate::id::Epoch;
 use crate::message::EpochStart;
 use crate::time::WallTime;
@@ -115,7 +115,7 @@ impl BarrierAlignment {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fault::NoFaults;
+    use crate::common::fault::NoFaults;
 
     fn start(epoch: u64) -> EpochStart {
         EpochStart { epoch: Epoch(epoch), base: None, stop: false }

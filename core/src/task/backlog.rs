@@ -6,7 +6,7 @@ use alloc::format;
 use super::alignment::BarrierOrigin;
 use super::error::TaskError;
 use super::{Task, World};
-use crate::fault::Faults;
+use crate::common::fault::Faults;
 use crate::message::EpochStart;
 
 impl<F: Faults> Task<F> {

@@ -3,7 +3,7 @@
 use alloc::string::String;
 
 use super::{Task, World};
-use crate::fault::Faults;
+use crate::common::fault::Faults;
 use crate::flow::chain::push::ReplayOutcome;
 use crate::flow::outputs::observer::Observation;
 

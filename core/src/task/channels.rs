@@ -4,10 +4,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{RunState, Task};
-use crate::fault::{Fault, Faults};
+use crate::common::fault::{Fault, Faults};
+use crate::common::limits::{BATCH_BYTES, BATCH_BYTES_MIN};
 use crate::flow::outputs::DelayBounds;
 use crate::id::ChannelId;
-use crate::limits::{BATCH_BYTES, BATCH_BYTES_MIN};
 use crate::message::Item;
 use crate::time::Time;
 

@@ -3,7 +3,7 @@
 
 use super::error::TaskError;
 use super::{RunState, Task, World};
-use crate::fault::Faults;
+use crate::common::fault::Faults;
 use crate::time::WallTime;
 
 /// The result of finishing what an earlier step has left.

@@ -4,8 +4,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{RunState, Task};
+use crate::common::fault::Faults;
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::flow::logic::{Logic, TaskInfo};
 use crate::message::{ErrorKind, Message};
 use crate::request::{IoError, IoErrorKind, Place};

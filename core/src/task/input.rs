@@ -5,8 +5,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::batch::Batch;
+use crate::common::limits::{CHANNEL_WINDOW_BYTES, WAITING_ROOM_BYTES};
 use crate::id::ChannelId;
-use crate::limits::{CHANNEL_WINDOW_BYTES, WAITING_ROOM_BYTES};
 use crate::message::{Barrier, Item};
 
 /// All input channels of a task. It serves them round-robin.

@@ -5,8 +5,8 @@
 
 use super::Task;
 use super::input::InputQueue;
-use crate::fault::{Fault, Faults, Rare};
-use crate::limits::{ASKED_BYTES_BEFORE_BARRIER_MAX, ASKED_BYTES_MAX, BARRIER_WAIT_MAX};
+use crate::common::fault::{Fault, Faults, Rare};
+use crate::common::limits::{ASKED_BYTES_BEFORE_BARRIER_MAX, ASKED_BYTES_MAX, BARRIER_WAIT_MAX};
 use crate::message::Item;
 use crate::time::Time;
 

@@ -34,8 +34,8 @@ use core::marker::PhantomData;
 
 use crate::api::sink::{IoQueue, ObjectRef};
 use crate::clock::InputClock;
+use crate::common::fault::{Fault, Faults, NoFaults};
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults, NoFaults};
 use crate::flow::chain::push::guarded;
 use crate::flow::logic::{Assignment, Cx, Logic, PollResult, TaskInfo, Work, retry};
 use crate::flow::outputs::observer::Observation;

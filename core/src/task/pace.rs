@@ -1,9 +1,9 @@
 //! A task's part in making sources wait for each other: see [`crate::pace`].
 
 use super::{RunState, StepOutcome, Task, World};
-use crate::fault::{Fault, Faults};
+use crate::common::fault::{Fault, Faults};
+use crate::common::limits::{PACE_INTERVAL, PACE_REPEAT, STATE_BYTES_PER_RECORD};
 use crate::flow::logic::PollResult;
-use crate::limits::{PACE_INTERVAL, PACE_REPEAT, STATE_BYTES_PER_RECORD};
 use crate::pace::{LeadLimit, SourceClock, SourceStanding};
 use crate::time::{Duration, EventTime, Time};
 

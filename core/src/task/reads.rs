@@ -6,10 +6,10 @@ use alloc::vec::Vec;
 
 use super::store::ObjectFetch;
 use crate::api::sink::ObjectRef;
+use crate::common::limits::{RESTORE_BYTES_AHEAD_MAX, RESTORE_OBJECTS_MAX};
 use crate::effect::Effect;
 use crate::flow::state::lsm::is_sst_file;
 use crate::id::Token;
-use crate::limits::{RESTORE_BYTES_AHEAD_MAX, RESTORE_OBJECTS_MAX};
 use crate::request::StoreReply;
 use crate::time::Time;
 
@@ -118,7 +118,7 @@ mod tests {
     use alloc::string::String;
 
     use super::*;
-    use crate::limits::STORE_RETRIES_MAX;
+    use crate::common::limits::STORE_RETRIES_MAX;
     use crate::request::StoreRequest;
 
     /// Objects with these lengths, each named after its number.

@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use super::{RunState, Task};
+use crate::common::fault::Faults;
 use crate::effect::Effect;
-use crate::fault::Faults;
 use crate::id::{AppTerm, Epoch};
 use crate::message::{Message, TaskPhase, TaskReport};
 use crate::request::Place;

@@ -7,13 +7,13 @@ use alloc::vec::Vec;
 
 use super::{RunState, Task};
 use crate::clock::InputClock;
+use crate::common::fault::{Fault, Faults};
+use crate::common::limits::SUCCESSOR_PATIENCE;
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults};
 use crate::flow::logic::{Logic, TaskInfo};
 use crate::flow::outputs::Outputs;
 use crate::flow::state::LastObjects;
 use crate::id::{Attempt, ChannelId, Epoch, TaskId};
-use crate::limits::SUCCESSOR_PATIENCE;
 use crate::message::Message;
 use crate::request::Place;
 use crate::time::Time;

@@ -7,9 +7,9 @@
 use alloc::vec::Vec;
 
 use super::{StepOutcome, Task, World};
+use crate::common::fault::{Fault, Faults};
+use crate::common::limits::STEP_TARGET;
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults};
-use crate::limits::STEP_TARGET;
 use crate::time::Duration;
 
 /// The steps of a task, if the driver has a clock for them.

@@ -9,10 +9,10 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::backoff::Backoff;
+use crate::common::backoff::Backoff;
+use crate::common::limits::{STORE_BACKOFF_MAX, STORE_BACKOFF_MIN, STORE_RETRIES_MAX};
 use crate::effect::Effect;
 use crate::id::Token;
-use crate::limits::{STORE_BACKOFF_MAX, STORE_BACKOFF_MIN, STORE_RETRIES_MAX};
 use crate::request::{Blob, Level, Notice, Ranges, StoreReply, StoreRequest};
 use crate::time::Time;
 

@@ -22,8 +22,8 @@ use core::ops::RangeInclusive;
 
 use crc32c::{crc32c, crc32c_append};
 
+use crate::common::limits::{BATCH_BYTES, RECORD_BYTES_MAX};
 use crate::id::{Attempt, ChannelId, Epoch};
-use crate::limits::{BATCH_BYTES, RECORD_BYTES_MAX};
 
 /// The first byte of every frame. If another byte is found, it is not a frame, or the reader is at
 /// a wrong place.

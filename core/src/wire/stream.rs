@@ -15,7 +15,9 @@ use alloc::vec::Vec;
 use arrayvec::ArrayVec;
 use serde::Serialize;
 
-use crate::limits::{BATCH_BYTES, HANDSHAKE_BYTES_MAX, MESSAGE_BYTES_MAX, POOL_BUFFERS_MAX};
+use crate::common::limits::{
+    BATCH_BYTES, HANDSHAKE_BYTES_MAX, MESSAGE_BYTES_MAX, POOL_BUFFERS_MAX,
+};
 use crate::wire::frame::{
     FrameError, FrameHeader, HEADER_BYTES, IncomingFrame, MAGIC, check_start,
 };

@@ -19,12 +19,12 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 
 pub use self::start::exit_without_input;
+use crate::common::fault::{Fault, Faults, NoFaults};
+use crate::common::limits::HEARTBEAT_INTERVAL;
 use crate::control::{
     Address, LaunchOrder, ProcessId, ProcessState, Reason, Resources, WorkerOrders, WorkerReport,
 };
-use crate::fault::{Fault, Faults, NoFaults};
 use crate::id::{Incarnation, MasterTerm, NodeId};
-use crate::limits::HEARTBEAT_INTERVAL;
 use crate::request::{Level, Notice};
 use crate::scheduler::PROCESSES_PER_WORKER_MAX;
 use crate::time::{Duration, Time};

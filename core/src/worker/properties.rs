@@ -9,9 +9,9 @@ use proptest::prelude::*;
 
 use super::tests::{config, executor, orders};
 use super::{Worker, WorkerEffect, WorkerInput};
+use crate::common::fault::{Fault, Faults, NoFaults};
+use crate::common::limits::HEARTBEAT_INTERVAL;
 use crate::control::{Address, ProcessId, ProcessState};
-use crate::fault::{Fault, Faults, NoFaults};
-use crate::limits::HEARTBEAT_INTERVAL;
 use crate::time::{Duration, Time};
 
 const PROCESSES: u32 = 4;

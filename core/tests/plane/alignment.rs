@@ -1,7 +1,7 @@
 //! Barriers over several channels, in every order in which the channels can be served.
 
 use gear_core::api::{Operator, OperatorContext};
-use gear_core::dag::Partitioner;
+use gear_core::common::dag::Partitioner;
 use gear_core::dsl::{App, GraphBuilder, Settings};
 use gear_core::id::Epoch;
 use gear_core::message::{Barrier, EpochStart, Item};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use gear_core::api::DeadLetter;
+use gear_core::common::limits::ASKED_BYTES_MAX;
 use gear_core::dsl::Stream;
 use gear_core::effect::{Answering, IoRequest, Question};
-use gear_core::limits::ASKED_BYTES_MAX;
 use gear_core::message::Item;
 use gear_core::task::StepOutcome;
 use gear_core::time::{Duration, millis, seconds};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use gear_core::api::{Process, ProcessContext, Record, States, ValueState, Window};
+use gear_core::common::limits::{SNAPSHOT_CHAIN_MAX, STORE_BACKOFF_MAX, SUCCESSOR_PATIENCE};
 use gear_core::dsl::{Stream, Tumbling};
 use gear_core::id::Epoch;
-use gear_core::limits::{SNAPSHOT_CHAIN_MAX, STORE_BACKOFF_MAX, SUCCESSOR_PATIENCE};
 use gear_core::message::{Barrier, EpochStart, Item};
 use gear_core::time::{Duration, EventTime, WallTime};
 

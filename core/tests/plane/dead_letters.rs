@@ -2,7 +2,7 @@
 
 use gear_core::api::{DeadLetter, Operator, OperatorContext};
 use gear_core::clock::Watermarks;
-use gear_core::dag::Partitioner;
+use gear_core::common::dag::Partitioner;
 use gear_core::dsl::{App, GraphBuilder, JobError, Settings, Stream};
 use gear_core::flow::chain::push::Quarantined;
 use gear_core::message::Replayed;

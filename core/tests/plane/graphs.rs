@@ -2,11 +2,11 @@
 
 use gear_core::api::Firing;
 use gear_core::clock::Watermarks;
-use gear_core::dag::Partitioner;
+use gear_core::common::dag::Partitioner;
+use gear_core::common::limits::KEY_GROUPS_DEFAULT;
 use gear_core::dsl::{
     App, AsOf, Job, JobError, Session, Settings, Sliding, Stream, TimeWindows, Tumbling,
 };
-use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::time::{Duration, EventTime};
 
 use crate::rig::{Nothing, drain, endless, nothing, timeless};

@@ -8,6 +8,9 @@ use gear_core::api::files::{Files, NoFiles};
 use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Record, Ref};
+use gear_core::common::limits::{
+    BATCH_BYTES, CHANNEL_WINDOW_BYTES, KEY_GROUPS_DEFAULT, WAITING_ROOM_BYTES,
+};
 use gear_core::control::Address;
 use gear_core::dsl::{App, Job, Settings, Stream};
 use gear_core::effect::{Effect, IoError, Place};
@@ -15,9 +18,6 @@ use gear_core::executor::{Activity, Executor, Program};
 use gear_core::flow::batch::Batch;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{AppTerm, Attempt, Epoch, ExecutorId, TaskId};
-use gear_core::limits::{
-    BATCH_BYTES, CHANNEL_WINDOW_BYTES, KEY_GROUPS_DEFAULT, WAITING_ROOM_BYTES,
-};
 use gear_core::message::{
     Deployment, EpochStart, Input, Item, Message, Partition, Pending, TaskDeployment,
 };

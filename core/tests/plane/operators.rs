@@ -2,7 +2,7 @@
 
 use gear_core::api::{Operator, OperatorContext, StateScope};
 use gear_core::clock::Watermarks;
-use gear_core::dag::Partitioner;
+use gear_core::common::dag::Partitioner;
 use gear_core::dsl::{App, GraphBuilder, Settings};
 use gear_core::id::Epoch;
 use gear_core::message::{Barrier, EpochStart, Item};

@@ -1,7 +1,7 @@
 //! Event time that continues with the machine's clock.
 
 use gear_core::clock::Watermarks;
-use gear_core::limits::IDLE_AGAIN_AFTER;
+use gear_core::common::limits::IDLE_AGAIN_AFTER;
 use gear_core::time::{Duration, minutes, seconds};
 
 use crate::far_records::{BEGIN, epoch, read, watermark};

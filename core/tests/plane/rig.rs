@@ -12,7 +12,8 @@ use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Owned, Record};
 use gear_core::clock::Watermarks;
-use gear_core::dag::Kind;
+use gear_core::common::dag::Kind;
+use gear_core::common::limits::KEY_GROUPS_DEFAULT;
 use gear_core::dsl::{App, Job, Settings, Stream};
 use gear_core::effect::StoreRequest::{self, Get, ReadRanges};
 use gear_core::effect::{Effect, IoError, IoRequest, StoreReply};
@@ -21,7 +22,6 @@ use gear_core::flow::chain::push::{Guard, Meta, Quarantined};
 use gear_core::flow::logic::TaskInfo;
 use gear_core::flow::outputs::{OutputEdge, Outputs};
 use gear_core::id::{Attempt, ChannelId, Epoch, TaskId, Token};
-use gear_core::limits::KEY_GROUPS_DEFAULT;
 use gear_core::message::{
     Barrier, EpochStart, ErrorKind, Item, Message, Partition, Pending, TaskDeployment, TaskSnapshot,
 };

@@ -8,7 +8,7 @@ use gear_core::api::files::NoFiles;
 use gear_core::api::source::IDLE_PARTITIONS;
 use gear_core::api::{Operator, OperatorContext};
 use gear_core::clock::Watermarks;
-use gear_core::dag::Partitioner;
+use gear_core::common::dag::Partitioner;
 use gear_core::dsl::{App, GraphBuilder, Job, Settings};
 use gear_core::effect::{Effect, Place, StoreReply, StoreRequest};
 use gear_core::executor::{Activity, Executor};

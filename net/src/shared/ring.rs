@@ -287,7 +287,7 @@ impl Reader {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::random::Random;
+    use gear_core::common::random::Random;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use gear_core::dag::Edge;
+use gear_core::common::dag::Edge;
 use gear_core::id::AppId;
 use gear_core::metrics::AppFigures;
 use serde::Serialize;

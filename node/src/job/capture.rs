@@ -16,7 +16,7 @@ use gear_core::checkpoint::history::settle;
 use gear_core::checkpoint::record::{EpochRecord, Identity, Record, object_name};
 use gear_core::checkpoint::retention::QUARANTINE;
 use gear_core::checkpoint::savepoint::RECORD;
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
 use gear_core::dsl::Job;
 use gear_core::effect::{StoreReply, StoreRequest};
 use gear_core::flow::chain::push::Quarantined;

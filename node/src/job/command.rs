@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser};
 use gear_connectors::os::is_unread;
+use gear_core::common::dag::{explain_dot, explain_text};
 use gear_core::control::ExecutorRange;
-use gear_core::dag::{explain_dot, explain_text};
 use gear_core::dsl::{App, Job, Settings};
 
 use crate::job::capture::CaptureOptions;

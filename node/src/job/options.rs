@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Command, ValueEnum};
 use gear_core::app::Guarantee;
-use gear_core::limits::{KEY_GROUPS_DEFAULT, KEY_GROUPS_MAX};
+use gear_core::common::limits::{KEY_GROUPS_DEFAULT, KEY_GROUPS_MAX};
 use gear_core::time::Duration;
 
 /// Maximum number of threads of a process: more than any machine has cores.
@@ -182,7 +182,7 @@ impl Default for RuntimeOptions {
             parallelism_of: Vec::new(),
             threads: None,
             key_groups: KEY_GROUPS_DEFAULT,
-            epoch_interval: gear_core::limits::EPOCH_INTERVAL_DEFAULT,
+            epoch_interval: gear_core::common::limits::EPOCH_INTERVAL_DEFAULT,
             state: None,
             checkpoints: None,
             memory: None,

@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use gear_core::checkpoint::history::Records;
 use gear_core::checkpoint::record::{FOLDER, Record, number_of};
 use gear_core::checkpoint::{Log, LogError, LogEvent};
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
 use gear_core::effect::{Effect, StoreReply, StoreRequest};
 use gear_core::id::LogNumber;
 use gear_core::time::{Time, WallTime};

@@ -6,9 +6,9 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use gear_core::common::limits::SLOW_CALL;
 use gear_core::flow::chain::push::{CurrentTurn, Guard, Pause};
 use gear_core::id::TaskId;
-use gear_core::limits::SLOW_CALL;
 use gear_core::request::BlockingRanges;
 use gear_core::time::{Duration, Time};
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use gear_core::limits::{EPOCHS_UNCOMMITTED_MAX, SNAPSHOT_CHAIN_MAX};
+use gear_core::common::limits::{EPOCHS_UNCOMMITTED_MAX, SNAPSHOT_CHAIN_MAX};
 use tempfile::TempDir;
 
 use super::measure::{Bench, EXECUTORS, Figure, MASTERS, cluster};

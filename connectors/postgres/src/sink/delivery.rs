@@ -2,7 +2,7 @@
 
 use gear_connectors::internal::{BatchLink, KeyCollisions, Replacement, reason};
 use gear_connectors::kit::Batch;
-use gear_core::escape::one_line;
+use gear_core::common::escape::one_line;
 use postgres_protocol::escape::escape_literal;
 
 use super::blocked::{BlockedRows, WaitingTable};

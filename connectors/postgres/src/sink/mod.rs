@@ -22,7 +22,7 @@ use gear_connectors::internal::{BatchLink, LineagePoint, dropped_columns, versio
 use gear_connectors::kit::{self, Batch, Failure, KitSink, Refused, Writer};
 use gear_core::api::Record;
 use gear_core::api::sink::{Sink, SinkConnector};
-use gear_core::tally::{DueWarning, Tally};
+use gear_core::common::tally::{DueWarning, Tally};
 use gear_core::time::Time;
 use serde::{Deserialize, Serialize};
 

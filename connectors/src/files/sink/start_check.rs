@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use gear_core::api::Files;
 use gear_core::api::sink::describe;
+use gear_core::common::limits::EPOCHS_SKIPPED_AT_FALL_BACK;
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::id::Epoch;
-use gear_core::limits::EPOCHS_SKIPPED_AT_FALL_BACK;
 
 use super::state::{Closed, Names, SinkState};
 use crate::files::{CHUNK_BYTES, PASSED_PER_TURN};

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use gear_core::api::source::{ARRIVALS, WHOLE_SOURCE, growing, grows};
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
 use gear_core::message::Partition;
 
 use super::split::Split;

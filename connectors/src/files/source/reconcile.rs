@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
 use gear_core::message::Partition;
 
 use super::part::Part;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gear_core::backoff::Backoff;
+use gear_core::common::backoff::Backoff;
 
 use super::{CALL_MAX_DEFAULT, START_WAIT_MAX, WAIT_MAX_DEFAULT};
 

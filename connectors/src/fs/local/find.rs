@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use gear_core::api::FileInfo;
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
 use gear_core::effect::{IoError, IoErrorKind};
 
 use super::once::is_stdin;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use gear_core::api::driver::{Client, Driver};
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
 
 use super::{ModelCluster, State, unreachable};
 use crate::kafka::error::KafkaError;

@@ -1,7 +1,7 @@
 //! A batch, and the calls with which a sink's task hands it to the driver.
 
+use gear_core::common::escape::one_line;
 use gear_core::effect::{Blob, IoError, IoErrorKind, IoRequest};
-use gear_core::escape::one_line;
 use gear_core::id::Epoch;
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use gear_core::api::Record;
-use gear_core::limits::QUARANTINED_BYTES_MAX;
+use gear_core::common::limits::QUARANTINED_BYTES_MAX;
 
 use super::Reader;
 use super::reporter::Reporter;

@@ -12,8 +12,8 @@ use crate::api::source::{
 use crate::app::master::AppRun;
 use crate::app::tasks::DeployedTasks;
 use crate::checkpoint::plan::{AppPlan, ProcessorPlan};
-use crate::dag::Partitioner;
-use crate::fault::{Fault, Faults};
+use crate::common::dag::Partitioner;
+use crate::common::fault::{Fault, Faults};
 use crate::id::{ExecutorId, ProcessorId, TaskId};
 use crate::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, REQUESTS_BUSY, WAITING_RECORDS};
 use crate::metrics::{ExecutorSample, STATE_WAITED};

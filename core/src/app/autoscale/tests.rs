@@ -10,8 +10,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::load::{InputLoad, LoadSample, ParallelismLimit, ProcessorLoad};
 use super::policy::ScalingPolicy;
 use super::reason::Bottleneck;
+use crate::common::fault::{Fault, Faults, NoFaults};
 use crate::control::ExecutorRange;
-use crate::fault::{Fault, Faults, NoFaults};
 use crate::time::{Time, seconds};
 
 /// Records a second that one executor processes.

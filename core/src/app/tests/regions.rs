@@ -13,10 +13,10 @@ use crate::app::{
 use crate::checkpoint::log::LogError;
 use crate::checkpoint::plan::{AppPlan, Placement};
 use crate::checkpoint::record::{Record, number_of};
+use crate::common::limits::{EPOCH_INTERVAL_DEFAULT, PROGRESS_EPOCHS};
 use crate::control::Address;
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, TaskId};
-use crate::limits::{EPOCH_INTERVAL_DEFAULT, PROGRESS_EPOCHS};
 use crate::message::{ErrorKind, Input, Message, TaskPhase, TaskReport, TaskSnapshot};
 use crate::metrics::Stage;
 use crate::request::{Place, StoreReply};

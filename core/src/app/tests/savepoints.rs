@@ -10,8 +10,8 @@ use crate::app::Outcome;
 use crate::checkpoint::record::{Record, object_name};
 use crate::checkpoint::savepoint::SavepointError;
 use crate::checkpoint::savepoint::of_ended_app;
+use crate::common::limits::SAVEPOINT_DEADLINE;
 use crate::id::{AppTerm, Epoch, LogNumber};
-use crate::limits::SAVEPOINT_DEADLINE;
 use crate::metrics::Stage;
 
 /// A world whose tasks never end by themselves, with an app master that has committed epochs.

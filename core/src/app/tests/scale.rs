@@ -15,8 +15,8 @@ use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::{
     AttemptRecord, EpochRecord, Record, TaskKey, number_of, object_name,
 };
+use crate::common::dag::{Edge, Graph, Kind, Partitioner, Processor};
 use crate::control::{Address, AppSpec, Reason};
-use crate::dag::{Edge, Graph, Kind, Partitioner, Processor};
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, LogNumber, ProcessorId, TaskId};
 use crate::message::{

@@ -8,7 +8,7 @@ use super::world::{World, plan};
 use crate::app::{Failure, Outcome, QuarantineRequest};
 use crate::checkpoint::plan::{AppPlan, Guarantee};
 use crate::checkpoint::record::object_name;
-use crate::dag::{Edge, Partitioner};
+use crate::common::dag::{Edge, Partitioner};
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, LogNumber, ProcessorId, TaskId};
 use crate::message::{Input, Message};
 use crate::metrics::Stage;
@@ -359,7 +359,7 @@ fn an_old_epoch_names_the_tasks_it_waits_for() {
     let oldest = status.oldest.expect("an epoch is open");
     assert_eq!(oldest.waiting, [task(1, 1)]);
     assert!(oldest.age >= seconds(10));
-    assert_eq!(status.in_flight, crate::limits::EPOCHS_UNCOMMITTED_MAX);
+    assert_eq!(status.in_flight, crate::common::limits::EPOCHS_UNCOMMITTED_MAX);
     let aged = world.nodes[node].notices.iter().filter(|text| text.contains("`count` (task 1)"));
     assert_eq!(aged.count(), 1);
     // This never fails the app.
@@ -390,7 +390,7 @@ fn the_log_does_not_grow_with_the_starts_of_an_app() {
         world.crash(node);
     }
     let logged = world.store.keys().filter(|name| name.starts_with("log/")).count();
-    let kept = crate::limits::FENCES_RETAINED;
+    let kept = crate::common::limits::FENCES_RETAINED;
     assert!((kept..kept + 8).contains(&logged), "{logged} records");
 }
 

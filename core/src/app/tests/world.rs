@@ -12,11 +12,11 @@ use crate::app::{AppMaster, Outcome};
 use crate::checkpoint::history::{History, Records, settle};
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::checkpoint::record::{Identity, Record, number_of};
+use crate::common::limits::EPOCHS_RETAINED;
+use crate::common::random::Random;
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, ProcessorId, TaskId, Token};
-use crate::limits::EPOCHS_RETAINED;
 use crate::message::{Deployment, EpochStart, Input, Message, TaskDeployment, TaskSnapshot};
-use crate::random::Random;
 use crate::request::{Place, StoreReply, StoreRequest};
 use crate::time::{Duration, Time, seconds};
 

@@ -18,9 +18,9 @@ use alloc::vec::Vec;
 
 use super::pace::EpochRampUp;
 use crate::api::sink::ObjectRef;
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
+use crate::common::limits::{EPOCH_INTERVAL_DEFAULT, EPOCHS_UNCOMMITTED_MAX, LAST_EPOCH_WAIT};
 use crate::id::{Epoch, TaskId};
-use crate::limits::{EPOCH_INTERVAL_DEFAULT, EPOCHS_UNCOMMITTED_MAX, LAST_EPOCH_WAIT};
 use crate::message::{EpochStart, TaskSnapshot};
 use crate::time::{Duration, Time};
 

@@ -13,9 +13,9 @@ use super::history::{History, Records, settle};
 use super::record::{FOLDER, Fence, Identity, Record, RecordError, number_of, object_name};
 use super::requests::{RetryPolicy, StoreCalls};
 use super::unread::UnreadRecords;
+use crate::common::limits::FENCE_LIFE_MIN;
 use crate::effect::Effect;
 use crate::id::{AppTerm, LogNumber, Token};
-use crate::limits::FENCE_LIFE_MIN;
 use crate::request::{StoreReply, StoreRequest};
 use crate::time::Time;
 

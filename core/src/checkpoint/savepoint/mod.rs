@@ -16,7 +16,7 @@ use super::record::{EpochRecord, Record};
 use super::requests::{RetryPolicy, StoreCalls};
 use super::retention::QUARANTINE;
 use crate::api::sink::ObjectRef;
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::effect::Effect;
 use crate::id::{Epoch, Token};
 use crate::request::{StoreReply, StoreRequest};

@@ -2,7 +2,7 @@
 //! partition begins, and that it is not silent while others are read.
 
 use super::{Custom, LAST, PartitionActivity, PartitionClocks, Strategy};
-use crate::limits::JUMP_RECORDS_FIRST;
+use crate::common::limits::JUMP_RECORDS_FIRST;
 use crate::time::{Duration, EventTime, Time};
 
 /// What is known about a partition besides the records that were read from it.

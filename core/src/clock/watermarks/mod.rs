@@ -14,7 +14,7 @@ use super::jumps::TimeJumps;
 use super::machine::{ArrivalClock, SilentAdvance};
 pub use super::strategy::{Custom, Strategy, WatermarkGenerator, Watermarks};
 use super::unit::{TimeUnitCheck, WrongUnit};
-use crate::limits::IDLE_AGAIN_AFTER;
+use crate::common::limits::IDLE_AGAIN_AFTER;
 use crate::time::{Duration, EventTime, Time, WallTime};
 
 use history::PartitionOutlook;

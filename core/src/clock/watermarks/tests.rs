@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 // The prelude also exports a `Strategy`.
 use super::{LAST, PartitionClocks, WatermarkGenerator, Watermarks};
-use crate::limits::IDLE_AGAIN_AFTER;
+use crate::common::limits::IDLE_AGAIN_AFTER;
 use crate::time::{Duration, EventTime, Time, hours};
 
 const fn at(micros: i64) -> EventTime {

@@ -230,7 +230,7 @@ pub struct Quarantined {
     pub at: EventTime,
     /// The record type of `bytes`.
     pub record: String,
-    /// The encoded record, cut at [`crate::limits::QUARANTINED_BYTES_MAX`].
+    /// The encoded record, cut at [`crate::common::limits::QUARANTINED_BYTES_MAX`].
     #[serde(with = "serde_bytes")]
     pub bytes: Vec<u8>,
     /// True if `bytes` was cut.

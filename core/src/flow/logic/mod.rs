@@ -16,7 +16,7 @@ use crate::api::sink::{Answered, IoQueue, ObjectRef, Pending, Waiting, describe}
 use crate::api::source::{ConnectorFigure, Partition};
 use crate::api::table::TableCopy;
 use crate::batch::Batch;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::chain::push::{Guard, Quarantined, ReplayOutcome, guarded, view_of};
 use crate::flow::outputs::Outputs;
 use crate::flow::outputs::observer::Observation;

@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 
 use crate::api::record::Meta;
 use crate::api::sink::{Answered, Sink, SinkConnector, SinkContext, SinkTask, Waiting};
+use crate::common::limits::SINK_BYTES_OUTSTANDING_MAX;
 use crate::flow::chain::push::{Guard, Quarantined, ReplayOutcome, guarded};
 use crate::flow::logic::{Assignment, Cx, Logic, SnapshotOrder, SnapshotOutline, Work, run_alone};
 use crate::flow::outputs::Outputs;
 use crate::id::{Epoch, Token};
-use crate::limits::SINK_BYTES_OUTSTANDING_MAX;
 use crate::request::IoError;
 use crate::stand_in::{AnyWriter, NewWriter, SourceOrStandIn};
 use crate::tail::{OutputTail, TailRecord};

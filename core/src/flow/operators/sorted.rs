@@ -10,7 +10,8 @@ use crate::api::conversion::Conversion;
 use crate::api::key::{Key, Scoped};
 use crate::api::record::{Malformed, Meta, Record, Ref};
 use crate::api::state::State;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
+use crate::common::limits::RECORDS_PER_SLICE;
 use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::Cx;
 use crate::flow::logic::stateful::{EmittedRecords, MissedResults, StatefulOperator};
@@ -18,7 +19,6 @@ use crate::flow::operators::join::interval::decode;
 use crate::flow::state::clocks::LAST;
 use crate::flow::state::growth::EncodedValue;
 use crate::flow::state::{RowFormat, RowStore, RowValue, TimePeriods, TimedRow};
-use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{EventTime, MICRO};
 
 /// Records of a key that have one time, each encoded behind its length, in the order in which they

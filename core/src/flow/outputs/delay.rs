@@ -24,7 +24,7 @@
 
 use alloc::collections::VecDeque;
 
-use crate::limits::{
+use crate::common::limits::{
     BARRIER_WAIT_MAX, CHANNEL_ROUND_TRIP_MAX, CHANNEL_USE_PERIOD, FEW_READERS_MAX,
 };
 use crate::time::{Duration, Time};

@@ -1,7 +1,7 @@
 //! How much a task has emitted, as a measure of the state that it causes downstream.
 
 use super::Outputs;
-use crate::limits::STATE_BYTES_PER_RECORD;
+use crate::common::limits::STATE_BYTES_PER_RECORD;
 
 impl Outputs {
     /// The bytes of all records since the start, including those in batches that are not full yet,

@@ -25,14 +25,14 @@ use self::layouts::Layouts;
 use self::observer::TestHooks;
 use crate::api::record::{Meta, Record};
 use crate::batch::{Batch, Mark};
-use crate::dag::Partitioner;
-use crate::flow::chain::push::{Pause, Quarantined};
-use crate::flow::outputs::dead_letters::DeadLetterLog;
-use crate::id::ChannelId;
-use crate::limits::{
+use crate::common::dag::Partitioner;
+use crate::common::limits::{
     BATCH_BYTES, BATCH_BYTES_MIN, CHANNEL_WINDOW_BYTES, CHANNEL_WINDOW_BYTES_MAX,
     OPEN_BATCHES_BYTES, POOL_BUFFERS_MAX,
 };
+use crate::flow::chain::push::{Pause, Quarantined};
+use crate::flow::outputs::dead_letters::DeadLetterLog;
+use crate::id::ChannelId;
 use crate::message::{Barrier, EpochStart, Item};
 use crate::time::{EventTime, Time, WallTime};
 

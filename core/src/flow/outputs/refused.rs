@@ -9,9 +9,9 @@ use super::observer::Observation;
 use crate::api::dead_letter::DeadLetter;
 use crate::api::operator::QuarantineOutput;
 use crate::api::record::{Meta, Record, Ref, encoded, type_name};
+use crate::common::limits::QUARANTINED_BYTES_MAX;
 use crate::flow::chain::push::{Guard, QuarantineCause, Quarantined, REPLAYED, guarded};
 use crate::flow::logic::CHANNEL;
-use crate::limits::QUARANTINED_BYTES_MAX;
 use crate::request::shortened;
 use crate::time::EventTime;
 

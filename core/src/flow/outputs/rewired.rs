@@ -48,7 +48,7 @@ mod tests {
 
     use super::*;
     use crate::api::record::{Meta, Ref};
-    use crate::dag::Partitioner;
+    use crate::common::dag::Partitioner;
     use crate::flow::outputs::OutputEdge;
     use crate::id::ChannelId;
     use crate::time::EventTime;

@@ -4,8 +4,8 @@
 //! full window or the end of a channel's credit lowers.
 
 use super::Outputs;
+use crate::common::limits::RECORDS_PER_SLICE;
 use crate::flow::chain::push::Pause;
-use crate::limits::RECORDS_PER_SLICE;
 use crate::time::Time;
 
 impl Outputs {

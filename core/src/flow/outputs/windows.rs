@@ -2,8 +2,8 @@
 //! channels share the memory. The other limits records, by their [delay](super::delay).
 
 use super::{DelayBounds, DelayWindow, OutputChannel, Outputs, ReaderKind, room_after};
+use crate::common::limits::BATCH_BYTES_MIN;
 use crate::id::ChannelId;
-use crate::limits::BATCH_BYTES_MIN;
 use crate::time::Time;
 
 impl Outputs {
@@ -142,9 +142,9 @@ mod tests {
 
     use super::*;
     use crate::api::record::{Meta, Ref};
-    use crate::dag::Partitioner;
+    use crate::common::dag::Partitioner;
+    use crate::common::limits::{BATCH_BYTES, CHANNEL_IN_FLIGHT_TARGET};
     use crate::flow::outputs::OutputEdge;
-    use crate::limits::{BATCH_BYTES, CHANNEL_IN_FLIGHT_TARGET};
     use crate::message::Item;
     use crate::time::EventTime;
 

@@ -11,7 +11,7 @@ use super::snapshot::{
 use crate::api::Key;
 use crate::api::record::type_name;
 use crate::api::state::State;
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 
 /// The sections in which operators keep something for each key. An object has at most one of them.
 const KEYED: [&str; 5] = ["keys", "windows", "rows", "states", "table"];

@@ -9,7 +9,7 @@ use arrayvec::ArrayVec;
 
 use crate::api::record::{Malformed, put_len, take, take_len};
 use crate::api::state::State;
-use crate::limits::EPOCHS_UNCOMMITTED_MAX;
+use crate::common::limits::EPOCHS_UNCOMMITTED_MAX;
 
 /// A value of fewer bytes is stored as a whole.
 const LONG_BYTES: usize = 4 * 1_024;

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use super::snapshot::{Section, Snapshot, SnapshotReader, SnapshotWriter};
 use crate::api::sink::ObjectRef;
-use crate::limits::SNAPSHOT_MERGED_BYTES;
+use crate::common::limits::SNAPSHOT_MERGED_BYTES;
 use crate::request::Blob;
 
 /// The contents of the last objects of a chain, as long as they are small.

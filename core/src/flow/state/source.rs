@@ -18,8 +18,8 @@ use crate::api::record::{Malformed, Record, Ref};
 use crate::api::sink::ObjectRef;
 use crate::api::source::Source;
 use crate::api::state::State;
+use crate::common::limits::KEYS_PER_LOAD;
 use crate::id::Epoch;
-use crate::limits::KEYS_PER_LOAD;
 use crate::request::{StoreReply, StoreRequest};
 
 /// Its own number of key groups, because it is never divided. Snapshots depend on it.

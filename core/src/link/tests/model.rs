@@ -9,9 +9,9 @@ use alloc::vec::Vec;
 
 use super::{Random, note, noted, pair};
 use crate::batch::Batch;
-use crate::fault::{Fault, Faults, NoFaults};
+use crate::common::fault::{Fault, Faults, NoFaults};
+use crate::common::limits::{BATCH_BYTES, CHANNEL_WINDOW_BYTES, GRACE};
 use crate::id::{Attempt, ChannelId, Epoch};
-use crate::limits::{BATCH_BYTES, CHANNEL_WINDOW_BYTES, GRACE};
 use crate::link::{Link, LinkConfig, LinkEvent, LostReason, check_credit};
 use crate::message::{Barrier, EpochStart, Item, Message};
 use crate::time::{Duration, EventTime, Time, WallTime};

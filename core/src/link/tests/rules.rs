@@ -7,13 +7,13 @@ use proptest::prelude::*;
 
 use super::{note, noted, pair};
 use crate::batch::Batch;
-use crate::fault::NoFaults;
-use crate::id::{Attempt, ChannelId, Epoch, ExecutorId};
-use crate::limits::{
+use crate::common::fault::NoFaults;
+use crate::common::limits::{
     BATCH_BYTES, CHANNEL_WINDOW_BYTES, CHANNEL_WINDOW_BYTES_MAX, DIAL_BACKOFF_MAX,
     DIAL_BACKOFF_MIN, DIAL_TIMEOUT, GRACE, HEARTBEAT_INTERVAL, HEARTBEATS_MISSED_MAX,
     LINK_BROKEN_MAX, LINK_ENTRIES_MAX, MESSAGE_BYTES_MAX, TRANSMIT_BYTES,
 };
+use crate::id::{Attempt, ChannelId, Epoch, ExecutorId};
 use crate::link::audit::Audit;
 use crate::link::entry::{ArrivedUpTo, NumberedRef, ResumeMessage};
 use crate::link::handshake::{ConnectionPurpose, Refusal};

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use super::autoscaling::ScalingLog;
 use super::versions::handover::awaits_executors;
 use super::{COMMITTED_INTERVAL, LeaderView, StateChange, WorkerReports};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::control::{AppOutcome, AppReport, Demand, FoundEpoch, ProcessId, Role};
 use crate::crdt::{Max, Register};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId};

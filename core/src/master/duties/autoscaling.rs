@@ -13,11 +13,11 @@ use super::placement::request;
 use super::versions::prepare::runs_on;
 use super::versions::room::FreeRoom;
 use super::{LeaderMemory, LeaderView, RecentFailures, StateChange};
+use crate::common::fault::{Fault, Faults};
 use crate::control::{
     AutoscaledApp, AutoscalingStatus, Decision, Demand, DesiredState, ProcessId, RemovalReason,
     Resources, Role,
 };
-use crate::fault::{Fault, Faults};
 use crate::id::{AppId, AppTerm, ExecutorId};
 use crate::master::state::{App, Assignment, State};
 use crate::scheduler::{Request, covers, difference};

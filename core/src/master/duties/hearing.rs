@@ -5,8 +5,8 @@
 use alloc::collections::BTreeMap;
 
 use super::workers::WORKERS_MAX;
+use crate::common::limits::{DIAL_BACKOFF_MAX, DIAL_TIMEOUT, GRACE, LEADER_LEASE};
 use crate::id::NodeId;
-use crate::limits::{DIAL_BACKOFF_MAX, DIAL_TIMEOUT, GRACE, LEADER_LEASE};
 use crate::time::{Duration, Time};
 
 /// A new leader takes no silent process for lost before this time is over. What kept it from

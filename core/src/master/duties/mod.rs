@@ -52,14 +52,14 @@ use core::marker::PhantomData;
 
 use super::quorum::UpdateNumber;
 use super::state::{App, AppMasterRecord, Assignment, State};
+use crate::common::fault::Faults;
+use crate::common::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
 use crate::control::{
     AppReport, ControlMessage, HealthMessage, Peer, ProcessId, RemovalReason, Reply,
     ScalingAllowance, WorkerReport,
 };
 use crate::crdt::{Lattice as _, Max, Register, Stamp};
-use crate::fault::Faults;
 use crate::id::{AppId, ExecutorId, MasterTerm, NodeId, RequestId};
-use crate::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
 use crate::master::{MasterEffect, reply};
 use crate::request::{Level, Notice};
 use crate::scheduler::Scheduler;
@@ -86,17 +86,17 @@ pub(crate) use supervision::{
 };
 use versions::history::VersionIndex;
 use versions::restart::WaitingSuccessors;
+pub use versions::restart::lowest_inherited_term;
 #[cfg(test)]
 pub(crate) use versions::restart::{EXIT_PATIENCE, RESTART_PATIENCE};
-pub use versions::restart::{TERMS_PER_APP, lowest_inherited_term};
 #[cfg(test)]
 pub(crate) use workers::WORKER_FORGOTTEN_AFTER;
 pub(crate) use workers::WORKERS_MAX;
 use workers::WorkerReports;
 
-pub use crate::limits::EXECUTORS_PER_APP_MAX;
+pub use crate::common::limits::EXECUTORS_PER_APP_MAX;
 #[cfg(test)]
-pub(crate) use crate::limits::RESTARTS_MAX;
+pub(crate) use crate::common::limits::RESTARTS_MAX;
 
 /// Number of ended apps that are remembered, with their requests. So users can see how these apps
 /// ended, and clients can repeat their requests.

@@ -9,7 +9,7 @@ use super::placement::UNPLACED;
 use super::versions::prepare::runs_on;
 use super::versions::update::is_new_version;
 use super::{AppReports, WaitReasons, WorkerReports};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::control::{
     AppOrders, ControlMessage, DesiredState, Grant, LaunchOrder, Peer, ProcessId, ProcessState,
     Role, ScalingAllowance, WorkerOrders,

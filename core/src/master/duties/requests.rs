@@ -12,12 +12,12 @@ use super::versions::restart::{outranking, restart};
 use super::versions::update::{call_off, update};
 use super::workers::forget_drain;
 use super::{LeaderMemory, LeaderView, StateChange, VersionIndex, WorkerReports};
+use crate::common::fault::{Fault, Faults};
+use crate::common::limits::EXECUTORS_PER_APP_MAX;
+use crate::common::limits::GRACE;
 use crate::control::{AppOutcome, AppSpec, ClientRequest, DesiredState, JobArguments, Peer, Reply};
 use crate::crdt::{Lattice, Max, Register, Removable};
-use crate::fault::{Fault, Faults};
 use crate::id::{AppId, AppTerm, MasterTerm, NodeId, RequestId};
-use crate::limits::EXECUTORS_PER_APP_MAX;
-use crate::limits::GRACE;
 use crate::master::state::{App, AppMasterRecord, Assignment, State, Submission};
 use crate::master::{MasterEffect, reply};
 use crate::request::Level;
@@ -28,7 +28,7 @@ use crate::time::Time;
 /// have to try again.
 pub(crate) const REQUESTS_WAITING_MAX: usize = 1_024;
 /// How many requests are remembered of those that a later one can undo. A client repeats a request
-/// for [`REQUEST_DEADLINE`](crate::limits::REQUEST_DEADLINE), and operators do not send this many
+/// for [`REQUEST_DEADLINE`](crate::common::limits::REQUEST_DEADLINE), and operators do not send this many
 /// in that time. Updates whose new versions have not ended are remembered in addition.
 pub(crate) const REQUESTS_REMEMBERED: usize = 256;
 /// Most apps that have not ended. Each has processes, and every change checks them all.

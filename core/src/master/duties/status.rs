@@ -6,11 +6,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{AppReports, LeaderMemory, orders};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
+use crate::common::fault::Faults;
 use crate::control::{
     AppStatus, Grant, HealthStatus, ProcessId, ProcessState, Resources, Role, WorkerStatus,
 };
-use crate::fault::Faults;
 use crate::id::{AppId, NodeId};
 use crate::master::state::{App, State};
 use crate::scheduler::sum;

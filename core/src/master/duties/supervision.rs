@@ -22,14 +22,14 @@ use super::drain::{relieve, remove};
 use super::health::eviction;
 use super::versions::update::most_failures;
 use super::{AppReports, LeaderView, StateChange, WorkerReports};
-use crate::backoff::Backoff;
+use crate::common::backoff::Backoff;
+use crate::common::fault::{Fault, Faults, Rare};
+use crate::common::limits::{GRACE, RESTARTS_MAX};
+use crate::common::progress::ProgressMark;
 use crate::control::{AppOutcome, DesiredState, ProcessId, ProcessState, Reason, ReasonKind, Role};
 use crate::crdt::Register;
-use crate::fault::{Fault, Faults, Rare};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId};
-use crate::limits::{GRACE, RESTARTS_MAX};
 use crate::master::state::{App, AppMasterRecord, Assignment, State};
-use crate::progress::ProgressMark;
 use crate::request::Level;
 use crate::time::{Duration, Time, seconds};
 

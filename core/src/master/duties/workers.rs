@@ -5,11 +5,11 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use super::{HeardWorkers, StateChange};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
+use crate::common::limits::{GRACE, HEARTBEAT_INTERVAL};
 use crate::control::{ProcessId, ProcessState, WorkerReport};
 use crate::crdt::{Lattice, Register, Removable};
 use crate::id::{Incarnation, NodeId};
-use crate::limits::{GRACE, HEARTBEAT_INTERVAL};
 use crate::master::MasterEffect;
 use crate::master::state::{State, WorkerIncarnation, WorkerRecord};
 use crate::request::{Level, Notice};

@@ -10,10 +10,10 @@ use super::leader::LeaderState;
 use super::replicated::Replicated;
 use super::voters::{Voter, VoterIdentity, Voters};
 use super::{ElectionState, LEASE_MARGIN, Quorum, QuorumEffect, VotersError};
+use crate::common::fault::{Fault, Faults};
+use crate::common::limits::LEADER_LEASE;
 use crate::control::Address;
-use crate::fault::{Fault, Faults};
 use crate::id::{Incarnation, NodeId};
-use crate::limits::LEADER_LEASE;
 use crate::request::{Level, Notice};
 use crate::time::{Duration, Time};
 

@@ -16,10 +16,10 @@ use super::{
     CAMPAIGN_DOUBLINGS_MAX, CAMPAIGN_TIME, ELECTION_SPREAD, ElectionState, Position, Quorum,
     QuorumContent, QuorumEffect,
 };
+use crate::common::fault::{Fault, Faults, Rare};
+use crate::common::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
 use crate::crdt::Lattice;
-use crate::fault::{Fault, Faults, Rare};
 use crate::id::{MasterTerm, NodeId};
-use crate::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
 use crate::time::{Duration, Time, millis};
 use crate::wire::message::decode_message;
 

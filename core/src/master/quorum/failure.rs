@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use super::replicated::Replicated;
 use super::storage::{self, DiskContent, TermPromise};
 use super::{DiskStanding, ElectionState, Quorum, QuorumEffect};
-use crate::fault::{Fault, Faults, Rare};
+use crate::common::fault::{Fault, Faults, Rare};
 use crate::id::Token;
 use crate::request::{DiskRequest, Level, Notice};
 use crate::time::{Duration, Time, millis, seconds};

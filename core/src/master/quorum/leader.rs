@@ -17,8 +17,8 @@ use super::voters::VoterIdentity;
 use super::{
     ElectionState, LEASE_MARGIN, Quorum, QuorumEffect, UPDATES_OUTSTANDING_MAX, VotersError,
 };
-use crate::fault::{Fault, Faults, Rare};
-use crate::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
+use crate::common::fault::{Fault, Faults, Rare};
+use crate::common::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
 use crate::time::{Duration, Time};
 
 /// How many updates the leader keeps for voters that have missed some. This covers all updates that

@@ -36,14 +36,14 @@ use storage::{DiskContent, DiskIdentity, QuorumDisk, TermPromise};
 use voters::VoterIdentity;
 pub use voters::{VOTERS_MAX, Voter, Voters};
 
+use crate::common::fault::{Fault, Faults};
+use crate::common::limits::LEADER_LEASE;
+use crate::common::random::Random;
 use crate::control::Address;
 pub use crate::control::Position;
 pub(crate) use crate::control::{QuorumContent, QuorumMessage};
 use crate::crdt::{Register, Stamp};
-use crate::fault::{Fault, Faults};
 use crate::id::{Incarnation, MasterTerm, NodeId, Token};
-use crate::limits::LEADER_LEASE;
-use crate::random::Random;
 use crate::request::{DiskReply, DiskRequest, Level, Notice};
 use crate::time::{Duration, Time};
 

@@ -8,7 +8,7 @@ use serde_bytes::ByteBuf;
 
 use super::replicated::{KIND_BODY, KIND_DELTA, Replicated, ReplicatedBody, StateDelta};
 use super::{ElectionState, Position, Quorum, QuorumContent, QuorumEffect, TERM_MAX};
-use crate::fault::Faults;
+use crate::common::fault::Faults;
 use crate::id::{MasterTerm, NodeId};
 use crate::time::Time;
 use crate::wire::message::decode_message;

@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::control::Address;
 use crate::id::{Incarnation, NodeId};
 

@@ -7,11 +7,11 @@ use core::fmt::Debug;
 
 use super::updates::{Cluster, SECOND};
 use super::world::{World, executor, spec};
+use crate::common::fault::{Fault, Faults, NoFaults};
 use crate::control::{
     AppSpec, AutoscalingStatus, ClientRequest, Decision, Demand, DesiredState, Reply,
 };
 use crate::control::{Resources, ScalingAllowance};
-use crate::fault::{Fault, Faults, NoFaults};
 use crate::id::{AppId, ExecutorId, NodeId};
 
 fn submit<F: Faults + Debug>(world: &mut World<F>) -> AppId {

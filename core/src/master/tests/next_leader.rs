@@ -5,11 +5,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::updates::{Cluster, SECOND, with_app};
 use super::world::{app_master, executor, spec};
+use crate::common::limits::GRACE;
 use crate::control::{
     Address, AppOutcome, ClientRequest, ControlMessage, DesiredState, Peer, Resources, WorkerReport,
 };
 use crate::id::{Incarnation, MasterTerm, NodeId};
-use crate::limits::GRACE;
 use crate::time::millis;
 
 #[test]

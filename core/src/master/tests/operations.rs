@@ -7,16 +7,17 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::world::{World, app_master, executor, spec};
+use crate::common::fault::NoFaults;
+use crate::common::limits::TERMS_PER_APP;
+use crate::common::limits::{GRACE, PROGRESS_EPOCHS};
 use crate::control::{
     Address, AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, ControlMessage,
     DesiredState, Peer, ProcessState, RemovalReason, Reply, Resources,
 };
-use crate::fault::NoFaults;
 use crate::id::{AppId, AppTerm, Epoch, NodeId};
-use crate::limits::{GRACE, PROGRESS_EPOCHS};
 use crate::master::MasterInput;
 use crate::master::duties::{
-    REQUESTS_REMEMBERED, RESTART_PATIENCE, RESTARTS_MAX, TERMS_PER_APP, WORKER_FORGOTTEN_AFTER,
+    REQUESTS_REMEMBERED, RESTART_PATIENCE, RESTARTS_MAX, WORKER_FORGOTTEN_AFTER,
 };
 use crate::time::{Duration, Time, millis, seconds};
 

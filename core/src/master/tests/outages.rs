@@ -2,11 +2,11 @@
 
 use super::updates::{Cluster, SECOND, binary, reach, update, with_app};
 use super::world::{app_master, spec};
+use crate::common::limits::RESTARTS_MAX;
 use crate::control::{
     AppOutcome, AppStatus, ClientRequest, DesiredState, ProcessState, Reason, Reply,
 };
 use crate::id::AppId;
-use crate::limits::RESTARTS_MAX;
 use crate::master::duties::{INPUT_WAIT, OUTAGE_BACKOFF, RESTART_BACKOFF_MAX};
 use crate::time::Duration;
 

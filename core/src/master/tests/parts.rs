@@ -7,10 +7,10 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::world::{World, executor, spec};
+use crate::common::fault::NoFaults;
 use crate::control::{
     AppOutcome, AppSpec, ClientRequest, ControlMessage, DesiredState, Peer, Reply,
 };
-use crate::fault::NoFaults;
 use crate::id::{AppId, Epoch, ExecutorId, NodeId};
 use crate::time::{Duration, millis, seconds};
 

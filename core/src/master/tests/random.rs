@@ -7,8 +7,8 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::world::{World, spec};
+use crate::common::fault::NoFaults;
 use crate::control::{ClientRequest, Reply, Role};
-use crate::fault::NoFaults;
 use crate::id::{AppId, ExecutorId, NodeId};
 use crate::time::{millis, seconds};
 

@@ -5,8 +5,8 @@ use alloc::string::ToString;
 use alloc::vec::Vec;
 
 use super::world::{World, spec};
+use crate::common::fault::NoFaults;
 use crate::control::{AppSpec, ClientRequest, Reply, Role};
-use crate::fault::NoFaults;
 use crate::id::{AppId, NodeId};
 use crate::master::duties::REBALANCE_DELAY;
 use crate::time::seconds;

@@ -3,8 +3,8 @@
 use alloc::boxed::Box;
 
 use super::world::{World, spec};
+use crate::common::fault::NoFaults;
 use crate::control::{AppOutcome, AppSpec, ClientRequest, DesiredState, Reply, TargetId};
-use crate::fault::NoFaults;
 use crate::time::seconds;
 
 fn writing(name: &str, table: &str) -> AppSpec {

@@ -10,10 +10,10 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::world::{BROKEN, World, executor, spec};
+use crate::common::fault::NoFaults;
+use crate::common::limits::GRACE;
 use crate::control::{AppOutcome, AppSpec, ClientRequest, DesiredState, Reply, Resources};
-use crate::fault::NoFaults;
 use crate::id::{AppId, Epoch, NodeId, RequestId};
-use crate::limits::GRACE;
 use crate::master::duties::{
     ENDED_APPS_KEPT, EXIT_PATIENCE, REQUESTS_REMEMBERED, RESTART_PATIENCE,
 };

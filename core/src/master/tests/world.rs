@@ -8,16 +8,16 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt::Debug;
 
+use crate::common::fault::Faults;
+use crate::common::limits::HEARTBEAT_INTERVAL;
 use crate::control::{
     Address, AppOrders, AppOutcome, AppReport, AppSpec, ClientRequest, ControlMessage, Demand,
     DesiredState, FoundEpoch, Grant, LaunchOrder, Peer, ProcessId, ProcessState, Reason,
     ReasonKind, Reply, Resources, Role, ScalingAllowance,
 };
-use crate::fault::Faults;
 use crate::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId, Token,
 };
-use crate::limits::HEARTBEAT_INTERVAL;
 use crate::master::quorum::Formation;
 use crate::master::state::{App, State};
 use crate::master::{Master, MasterConfig, MasterEffect, MasterInput};

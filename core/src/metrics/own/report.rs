@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{MetricEntry, MetricValue, OwnMetrics, is_label, is_name, pairs};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 
 /// What the functions of a job have recorded in one task.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

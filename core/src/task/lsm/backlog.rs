@@ -2,7 +2,7 @@
 //! barriers. Its clock has advanced, but its readers get that watermark only after the timers.
 
 use super::super::Task;
-use crate::fault::{Fault, Faults};
+use crate::common::fault::{Fault, Faults};
 use crate::flow::state::TimerBacklog;
 use crate::flow::state::lsm::EVENT;
 use crate::time::EventTime;

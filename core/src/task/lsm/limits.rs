@@ -1,11 +1,11 @@
 //! The sizes by which a task with a large state decides. They follow from its share of the memory.
 
-use crate::fault::{Faults, Rare};
-use crate::flow::state::lsm::{CompactionPolicy, IndexBudget, RunSize, SstLengths};
-use crate::flow::state::pages::Paging;
-use crate::limits::{
+use crate::common::fault::{Faults, Rare};
+use crate::common::limits::{
     KEYS_PER_LOAD, LSM_FROM_BYTES, SORTED_RUNS_MAX, SST_BLOCK_BYTES, SST_BYTES_MAX, SST_BYTES_MIN,
 };
+use crate::flow::state::lsm::{CompactionPolicy, IndexBudget, RunSize, SstLengths};
+use crate::flow::state::pages::Paging;
 
 /// An SST file has this fraction of the task's memory. Up to seven are in memory: those that a
 /// flush and three compactions build, and those that the store has not confirmed.

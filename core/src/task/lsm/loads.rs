@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use super::super::error::TaskError;
 use super::reading::unreadable;
 use super::{LoadDecision, LsmBackend, LsmContext, StepPosition};
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::state::lsm::{FetchedBlocks, ReadCoverage, SstRead};
 use crate::flow::state::undecodable;
 use crate::time::EventTime;

@@ -3,7 +3,7 @@
 use super::super::error::TaskError;
 use super::large_values::pinned_beyond;
 use super::{LoadDecision, LsmBackend, LsmContext};
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 
 /// A flush begins when groups with this fraction of the keys in memory need one. If a single group
 /// could start it, most flushes would be tiny, and each adds a sorted run that loads have to read.

@@ -48,7 +48,7 @@ use self::turns::LoadTurns;
 use self::uploads::SstUploads;
 use self::writes::{ActiveFlush, LastManifest};
 use super::snapshot::TaskSnapshots;
-use crate::fault::{Fault, Faults};
+use crate::common::fault::{Fault, Faults};
 use crate::flow::logic::Logic;
 use crate::flow::state::Cache;
 use crate::flow::state::lsm::{Compaction, LsmTree};

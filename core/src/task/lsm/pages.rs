@@ -7,7 +7,7 @@ use super::super::error::TaskError;
 use super::super::{Task, World};
 use super::reading::unreadable;
 use super::{LsmBackend, LsmContext};
-use crate::fault::{Fault, Faults};
+use crate::common::fault::{Fault, Faults};
 use crate::flow::state::pages::{PageError, PageReader};
 use crate::flow::state::undecodable;
 use crate::message::ErrorKind;

@@ -6,7 +6,7 @@ use core::ops::Range;
 
 use super::import::{ImportSource, RunImport};
 use super::{LsmBackend, SpillingState};
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::logic::Logic;
 use crate::flow::state::lsm::{ByClock, EVENT, LsmTree, Manifest, WALL};
 

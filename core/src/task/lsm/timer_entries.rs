@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::loads::FEW_KEYS;
 use super::{LoadDecision, LsmBackend, LsmContext, StepPosition};
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::state::TimerBacklog;
 use crate::flow::state::lsm::ByClock;
 use crate::flow::state::lsm::{EVENT, TimerWork, WALL};

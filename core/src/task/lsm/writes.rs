@@ -10,7 +10,7 @@ use super::reading::{SstFetch, unreadable};
 use super::throttle::WriteThrottle;
 use super::{LsmBackend, LsmContext};
 use crate::api::sink::ObjectRef;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::state::lsm::lazy_expiry::ExpiryHistory;
 use crate::flow::state::lsm::{
     ByClock, LsmEntry, LsmTree, ReadCoverage, RunId, SstWriter, UnsortedEntries, WALL,

@@ -15,12 +15,12 @@ pub use self::object::{decode, decode_with_layouts, encode};
 pub(super) use self::unstored::UncommittedQuarantine;
 use super::Task;
 use super::error::TaskError;
+use crate::common::fault::{Fault, Faults};
+use crate::common::tally::{DueWarning, Tally};
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults};
 use crate::flow::chain::push::Quarantined;
 pub use crate::id::QuarantineGroup;
 use crate::request::{Level, Notice};
-use crate::tally::{DueWarning, Tally};
 use crate::time::Time;
 
 /// How many bytes of a reason a warning shows. A panic can quote a whole record.

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use super::object::encode_with_layouts;
 use crate::api::sink::ObjectRef;
 use crate::checkpoint::retention::QUARANTINE;
-use crate::fault::{Faults, Rare};
+use crate::common::fault::{Faults, Rare};
 use crate::flow::chain::push::Quarantined;
 use crate::flow::outputs::layouts::Layouts;
 use crate::id::Epoch;

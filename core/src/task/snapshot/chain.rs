@@ -5,13 +5,13 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::api::sink::ObjectRef;
-use crate::fault::{Fault, Faults, Rare};
-use crate::flow::state::{LastObjects, Snapshot};
-use crate::id::Epoch;
-use crate::limits::{
+use crate::common::fault::{Fault, Faults, Rare};
+use crate::common::limits::{
     SNAPSHOT_CHAIN_BYTES, SNAPSHOT_CHAIN_LARGE_MAX, SNAPSHOT_CHAIN_MAX, SNAPSHOT_CHAIN_SPARE,
     SNAPSHOT_MERGED_BYTES,
 };
+use crate::flow::state::{LastObjects, Snapshot};
+use crate::id::Epoch;
 use crate::request::Blob;
 
 /// A state is written as a whole if its changes have more than this percentage of its size.
@@ -242,7 +242,7 @@ mod tests {
     use alloc::string::String;
 
     use super::*;
-    use crate::fault::NoFaults;
+    use crate::common::fault::NoFaults;
     use crate::flow::state::SnapshotWriter;
 
     const MIB: u64 = 1 << 20;

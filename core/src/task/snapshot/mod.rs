@@ -11,14 +11,14 @@ use super::error::TaskError;
 use super::quarantine::UncommittedQuarantine;
 use super::store::{ObjectCall, ObjectCalls, misdirected};
 use crate::api::sink::{IoQueue, ObjectRef};
+use crate::common::fault::{Fault, Faults, Rare};
+use crate::common::limits::{QUARANTINED_RECORDS_MAX, SNAPSHOT_ENTRIES_PER_SLICE};
 use crate::effect::Effect;
-use crate::fault::{Fault, Faults, Rare};
 use crate::flow::chain::push::Quarantined;
 use crate::flow::logic::{Cx, Logic, SnapshotOrder, TaskInfo};
 use crate::flow::outputs::layouts::Layouts;
 use crate::flow::state::{LastObjects, SnapshotWriter};
 use crate::id::{Attempt, Epoch, TaskId, Token};
-use crate::limits::{QUARANTINED_RECORDS_MAX, SNAPSHOT_ENTRIES_PER_SLICE};
 use crate::message::{EpochStart, Message, RecentQuarantine, Replayed, TaskSnapshot};
 use crate::request::{Blob, Place, StoreReply};
 use crate::time::{Duration, Time};
@@ -539,7 +539,7 @@ const fn next_token(last: &mut u64) -> Token {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fault::NoFaults;
+    use crate::common::fault::NoFaults;
     use crate::flow::chain::push::QuarantineCause;
 
     #[test]

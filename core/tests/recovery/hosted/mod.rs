@@ -5,14 +5,14 @@ mod machine;
 mod memory;
 
 use gear_core::app::{QuarantineResult, Stage};
+use gear_core::common::limits::TERMS_PER_APP;
+use gear_core::common::limits::{BUSY_MAX, FILE_READ_MAX, GRACE};
 use gear_core::control::{
     AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, DesiredState, ProcessId, Reply,
     Resources, Role,
 };
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId, ProcessorId, TaskId};
-use gear_core::limits::{BUSY_MAX, FILE_READ_MAX, GRACE};
-use gear_core::master::duties::TERMS_PER_APP;
 use gear_core::metrics::{AppFigures, ProcessorKind, RegionState};
 use gear_core::task::QuarantineGroup;
 use gear_core::time::Duration;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::ops::Add;
 
-use gear_core::escape::{one_line, with_layout};
+use gear_core::common::escape::{one_line, with_layout};
 
 use crate::runtime::print;
 

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
-use gear_core::escape::one_line;
+use gear_core::common::escape::one_line;
 use serde::Serialize;
 
 use super::CliResult;

@@ -9,8 +9,8 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use gear_core::common::escape::one_line;
 use gear_core::control::{ProcessId, Role};
-use gear_core::escape::one_line;
 use gear_core::id::{AppId, AppTerm, ExecutorId};
 
 use crate::cluster::os::remove_entries;

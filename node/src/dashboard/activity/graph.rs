@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::collect::CollectMap;
-use gear_core::dag::{Edge, Graph, Processor, explain_dot, explain_text};
+use gear_core::common::collect::CollectMap;
+use gear_core::common::dag::{Edge, Graph, Processor, explain_dot, explain_text};
 use gear_core::dsl::{Job, SinkInfo};
 use gear_core::id::ProcessorId;
 use serde::{Deserialize, Serialize};
@@ -96,7 +96,7 @@ fn edges(of: &Graph) -> Vec<EdgeInfo> {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::dag::{Kind, Partitioner, Port};
+    use gear_core::common::dag::{Kind, Partitioner, Port};
 
     use super::*;
 

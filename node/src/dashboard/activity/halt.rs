@@ -4,8 +4,8 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use gear_core::common::limits::PROGRESS_EPOCHS;
 use gear_core::id::{AppTerm, Epoch};
-use gear_core::limits::PROGRESS_EPOCHS;
 use gear_core::metrics::{AppFigures, RegionState, Stage};
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use gear_core::app::QuarantineResult;
 use gear_core::checkpoint::retention::QUARANTINE;
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
 use gear_core::flow::chain::push::Quarantined;
 use gear_core::flow::outputs::layouts::Layouts;
 use gear_core::task::{ReplayCounts, decode_quarantine_with_layouts};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::time::{Duration, Instant};
 
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
 use gear_core::id::{Attempt, ExecutorId, ProcessorId, TaskId};
 use gear_core::metrics::{AppFigures, LATENCY_BOUNDS, Latency, TaskFigures};
 use gear_core::time::EventTime;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gear_core::api::ConnectorFigure;
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
 use gear_core::id::{ExecutorId, TaskId};
 use gear_core::metrics::{AppFigures, RegionState, TaskFigures};
 use serde::{Deserialize, Serialize};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use gear_core::api::source::{PAUSED_PARTITIONS, WAITS_SINCE};
-use gear_core::collect::CollectMap;
-use gear_core::dag::Edge;
+use gear_core::common::collect::CollectMap;
+use gear_core::common::dag::Edge;
 use gear_core::id::TaskId;
 use gear_core::metrics::STATE_WAITED;
 use gear_core::metrics::{AppFigures, HeldBy, HeldWindow, Stage, TaskFigures, held_windows};
@@ -177,7 +177,7 @@ mod tests {
     use gear_core::api::ConnectorFigure;
     use gear_core::api::source::SILENT_SINCE;
     use gear_core::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
-    use gear_core::dag::Partitioner;
+    use gear_core::common::dag::Partitioner;
     use gear_core::id::{ExecutorId, ProcessorId};
     use gear_core::metrics::ProcessFigures;
     use gear_core::time::EventTime;

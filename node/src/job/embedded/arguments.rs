@@ -7,7 +7,7 @@ use std::path::Path;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use gear_core::checkpoint::record::Identity;
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
 
 use super::RunError;
 use super::debug_text::Value;

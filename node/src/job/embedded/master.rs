@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gear_core::app::{AppMaster, AppPlan, AppProgress, Outcome};
-use gear_core::collect::CollectMap;
-use gear_core::dag::{Edge, Graph};
+use gear_core::common::collect::CollectMap;
+use gear_core::common::dag::{Edge, Graph};
+use gear_core::common::limits::{SLOW_CALL, STANDSTILL};
 use gear_core::effect::{Effect, Level, Notice, Place};
 use gear_core::id::{ProcessorId, TaskId};
-use gear_core::limits::{SLOW_CALL, STANDSTILL};
 use gear_core::message::{Input, Message};
 use gear_core::metrics::{HeldBy, held_windows};
 use gear_core::task::Figures;

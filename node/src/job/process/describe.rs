@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use gear_connectors::driver::Registry;
-use gear_core::collect::CollectMap;
+use gear_core::common::collect::CollectMap;
+use gear_core::common::dag::{Graph, explain_dot, explain_text};
 use gear_core::control::TargetId;
-use gear_core::dag::{Graph, explain_dot, explain_text};
 use gear_core::dsl::{Job, SinkInfo, SourceInfo};
 use gear_core::executor::Program;
 use gear_core::link::handshake::{VERSIONS, Versions};

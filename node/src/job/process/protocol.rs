@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 
+use gear_core::common::limits::MESSAGE_BYTES_MAX;
 use gear_core::control::{Address, LaunchOrder, Reason};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{Incarnation, NodeId};
-use gear_core::limits::MESSAGE_BYTES_MAX;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};

@@ -10,17 +10,17 @@ use gear_connectors::model::ModelDisk;
 use gear_connectors::stand_ins::{JobPanic, RefusedRecords, Replacing, SimulatedClock, StandIns};
 use gear_core::api::{self, Driver};
 use gear_core::app::{AppMaster, Outcome, Stage};
-use gear_core::backoff::Backoff;
 use gear_core::checkpoint::record::{EpochRecord, Record};
+use gear_core::common::backoff::Backoff;
+use gear_core::common::limits::{
+    EPOCH_INTERVAL_DEFAULT, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN, SERVICE_SILENT_MAX_AT_END,
+};
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::effect::{Effect, IoError, IoRequest, Level, Notice, Place, Question};
 use gear_core::executor::{Activity, Executor};
 use gear_core::flow::chain::push::Quarantined;
 use gear_core::flow::outputs::observer::observe_tasks;
 use gear_core::id::{Epoch, ExecutorId, ProcessorId, TaskId};
-use gear_core::limits::{
-    EPOCH_INTERVAL_DEFAULT, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN, SERVICE_SILENT_MAX_AT_END,
-};
 use gear_core::message::Input;
 use gear_core::metrics::WAITING_RECORDS;
 use gear_core::stand_in::{ErasedType, Recording};

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{self, IsTerminal as _, Write};
 
-use gear_core::escape::one_line;
+use gear_core::common::escape::one_line;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
@@ -54,7 +54,7 @@ struct EscapedJson<W>(W);
 #[cfg(feature = "server")]
 impl<W: Write> Write for EscapedJson<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let event = gear_core::escape::with_layout(&String::from_utf8_lossy(bytes));
+        let event = gear_core::common::escape::with_layout(&String::from_utf8_lossy(bytes));
         self.0.write_all(event.as_bytes())?;
         Ok(bytes.len())
     }

@@ -16,8 +16,8 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::os::fd::BorrowedFd;
 use std::panic::PanicHookInfo;
 
+use gear_core::common::escape::{is_control, one_line, with_layout};
 use gear_core::effect::Level;
-use gear_core::escape::{is_control, one_line, with_layout};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 use rustix::stdio;
 

@@ -5,7 +5,7 @@ use std::fmt;
 use gear_connectors::files;
 use gear_core::api::source::{Advance, Partition, Source as _, SourceContext};
 use gear_core::api::{DeadLetter, Files, SourceConnector as _};
-use gear_core::escape::one_line;
+use gear_core::common::escape::one_line;
 use gear_core::flow::chain::push::Quarantined;
 use gear_core::flow::outputs::dead_letters::DeadLetters;
 use gear_core::flow::outputs::layouts::Layouts;

@@ -12,8 +12,8 @@ use std::task::{Poll, Waker};
 use gear_connectors::files;
 use gear_connectors::kit::{self, Batch, Deliverer, Failure, Output as Pushed, Refused};
 use gear_connectors::model::ModelDisk;
+use gear_core::common::dag::scale;
 use gear_core::control::{AppSpec, LaunchOrder};
-use gear_core::dag::scale;
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::time::Duration;
 

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use gear_connectors::files;
 use gear_connectors::model::ModelDisk;
 use gear_core::api::{ProcessContext, States, TableProcess, ValueState};
+use gear_core::common::dag::scale;
 use gear_core::control::{AppSpec, LaunchOrder};
-use gear_core::dag::scale;
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::time::{Duration, EventTime};
 

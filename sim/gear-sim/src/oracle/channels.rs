@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use gear_core::common::limits::CHANNEL_WINDOW_BYTES;
 use gear_core::id::{Attempt, ChannelId};
-use gear_core::limits::CHANNEL_WINDOW_BYTES;
 use gear_core::message::{Item, Message};
 use gear_core::time::EventTime;
 
@@ -23,7 +23,7 @@ struct Seen {
 }
 
 /// A task checks its credit only once in this many records, so it may exceed the window by them.
-const SLACK: u64 = gear_core::limits::RECORDS_PER_SLICE as u64;
+const SLACK: u64 = gear_core::common::limits::RECORDS_PER_SLICE as u64;
 
 impl Channels {
     /// A process sends a message. Judges it.

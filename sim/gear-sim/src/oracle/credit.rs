@@ -5,7 +5,7 @@
 //! The engine compares both ends itself, at each barrier. This rule is written separately, and sees
 //! both ends at the same moment, which the engine cannot.
 
-use gear_core::limits::CHANNEL_WINDOW_BYTES;
+use gear_core::common::limits::CHANNEL_WINDOW_BYTES;
 use gear_core::link::{ReceiverFigures, SenderFigures};
 
 /// Judges the counts of both ends of a channel, of the same attempt and at the same moment.

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gear_core::common::limits::TERMS_PER_APP;
 use gear_core::control::AppSpec;
 use gear_core::id::{AppId, AppTerm};
-use gear_core::master::duties::TERMS_PER_APP;
 use gear_core::message::Partition;
 
 use super::output::{Rows as Found, exact};

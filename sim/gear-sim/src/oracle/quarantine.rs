@@ -128,7 +128,7 @@ pub(crate) fn judge_replay(counts: &ReplayCounts, asks: bool) -> Result<(), Stri
 
 /// A record as the quarantine keeps it.
 pub(crate) fn cut(bytes: &[u8]) -> Vec<u8> {
-    bytes[..bytes.len().min(gear_core::limits::QUARANTINED_BYTES_MAX)].to_vec()
+    bytes[..bytes.len().min(gear_core::common::limits::QUARANTINED_BYTES_MAX)].to_vec()
 }
 
 #[cfg(test)]

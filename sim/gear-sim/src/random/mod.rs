@@ -3,8 +3,8 @@
 
 mod part;
 
-use gear_core::random::GOLDEN;
-pub(crate) use gear_core::random::mix;
+use gear_core::common::random::GOLDEN;
+pub(crate) use gear_core::common::random::mix;
 
 pub(crate) use part::Part;
 

@@ -4,8 +4,8 @@
 //! of records and the roll-backs. The journals of the two runs then show the first operator that
 //! gives other results.
 
+use gear_core::common::escape::one_line;
 use gear_core::dsl::ModelOp;
-use gear_core::escape::one_line;
 
 use super::advice::WAIT_FOR_TABLE;
 use super::drill::Drill;

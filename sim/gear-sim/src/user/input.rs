@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
 use gear_connectors::stand_ins::StandIns;
-use gear_core::escape::one_line;
+use gear_core::common::escape::one_line;
 use gear_core::stand_in::ErasedType;
 
 /// How many smaller inputs are tried, and how many in a row may pass.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use gear_connectors::model::ModelDisk;
 use gear_connectors::stand_ins::output_records;
 use gear_core::api::Owned;
-use gear_core::escape::one_line;
+use gear_core::common::escape::one_line;
 use gear_core::stand_in::{ErasedType, Recording};
 
 use super::Cluster;

@@ -9,10 +9,10 @@ use gear_connectors::model::ModelDisk;
 use gear_connectors::stand_ins::{Replacing, SimulatedClock, StandIns, output_lines};
 use gear_core::app::Guarantee;
 use gear_core::capture::Capture;
+use gear_core::common::dag::Partitioner;
+use gear_core::common::escape::one_line;
 use gear_core::control::{AppSpec, LaunchOrder};
-use gear_core::dag::Partitioner;
 use gear_core::dsl::{App, Job, ModelOp, Settings, SinkInfo};
-use gear_core::escape::one_line;
 use gear_core::stand_in::ErasedType;
 use gear_core::time::{Duration, Time, WallTime};
 

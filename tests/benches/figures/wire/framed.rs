@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use std::io::{IoSlice, IoSliceMut, Read, Write};
 use std::net::{TcpListener, TcpStream};
 
+use gear_core::common::limits::{BATCH_BYTES, CHANNEL_WINDOW_BYTES};
 use gear_core::id::{Attempt, ChannelId, Epoch};
-use gear_core::limits::{BATCH_BYTES, CHANNEL_WINDOW_BYTES};
 use gear_core::wire::frame::{FrameHeader, FrameKind, HEADER_BYTES, IncomingFrame, encode_header};
 
 use super::raw::{self, RECORD};

@@ -1,8 +1,8 @@
 //! What a task does at its start if the disk is not as it has left it.
 
 use gear_core::api::sink::{IoQueue, Sink, SinkConnector, SinkContext};
+use gear_core::common::limits::EPOCHS_SKIPPED_AT_FALL_BACK;
 use gear_core::id::Epoch;
-use gear_core::limits::EPOCHS_SKIPPED_AT_FALL_BACK;
 use gear_core::message::Pending;
 use gear_core::time::{Time, WallTime};
 

@@ -20,15 +20,15 @@ use crate::api::record::{Meta, Record, encoded};
 use crate::api::sink::Answered;
 use crate::api::source::ConnectorFigure;
 use crate::batch::Batch;
+use crate::common::limits::{
+    BATCH_BYTES, QUESTION_RETRIES_DEFAULT, QUESTION_TIMEOUT_DEFAULT, QUESTIONS_AT_ONCE_DEFAULT,
+};
 use crate::flow::chain::push::{Guard, Push, Quarantined, ReplayOutcome};
 use crate::flow::chain::segment::ChainSegment;
 use crate::flow::logic::{Assignment, Cx, Logic, SnapshotOrder, SnapshotOutline, Work, run_alone};
 use crate::flow::outputs::Outputs;
 use crate::flow::state::{SnapshotReader, SnapshotWriter};
 use crate::id::{Epoch, Token};
-use crate::limits::{
-    BATCH_BYTES, QUESTION_RETRIES_DEFAULT, QUESTION_TIMEOUT_DEFAULT, QUESTIONS_AT_ONCE_DEFAULT,
-};
 use crate::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, WAITING_RECORDS};
 use crate::request::{Blob, IoError, Service, answer_now};
 use crate::time::{Duration, EventTime, Time};

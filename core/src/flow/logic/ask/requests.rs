@@ -17,15 +17,15 @@ use super::remembered::AnswerCache;
 use crate::api::key::Key as _;
 use crate::api::record::Record;
 use crate::api::sink::{Answered, IoQueue};
-use crate::backoff::Backoff;
+use crate::common::backoff::Backoff;
+use crate::common::limits::{
+    ASKED_BYTES_BEFORE_BARRIER_MAX, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN,
+    SERVICE_SILENT_MAX_AT_END,
+};
 use crate::flow::logic::{SnapshotOrder, SnapshotOutline};
 use crate::flow::state::saved::{begin_table_snapshot, restore};
 use crate::flow::state::{EntryId, SnapshotReader, SnapshotWriter, Table};
 use crate::id::{Epoch, Token};
-use crate::limits::{
-    ASKED_BYTES_BEFORE_BARRIER_MAX, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN,
-    SERVICE_SILENT_MAX_AT_END,
-};
 use crate::metrics::{REQUESTS_BUSY, RESPONSE_TIME, SERVICE_SILENCE};
 use crate::request::{Blob, FirstAnswer, IoError, IoRequest, Question};
 use crate::time::{Duration, EventTime, Time};

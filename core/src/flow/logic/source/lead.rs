@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::limits::LEAD_STEPS_MAX;
+use crate::common::limits::LEAD_STEPS_MAX;
 use crate::time::EventTime;
 
 /// Bytes that were sent, by the watermark that their partition had reached.

@@ -21,6 +21,7 @@ use alloc::vec::Vec;
 
 use crate::api::record::Meta;
 use crate::api::source::{ConnectorFigure, Source, SourceConnector, SourceContext, TimeOrder};
+use crate::common::limits::{PACE_REPEAT, RECORDS_PER_SLICE, SLICES_PER_TURN};
 use crate::flow::chain::push::{Guard, Push, Quarantined, REPLAYED, ReplayOutcome};
 use crate::flow::logic::at_most_once::{ReadClaims, put_claim};
 use crate::flow::logic::{
@@ -30,7 +31,6 @@ use crate::flow::outputs::Outputs;
 use crate::flow::state::saved::OperatorState;
 use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter, SourceState};
 use crate::id::Epoch;
-use crate::limits::{PACE_REPEAT, RECORDS_PER_SLICE, SLICES_PER_TURN};
 use crate::pace::{LeadLimit, SourceClock, SourceStanding};
 use crate::stand_in::{AnyReader, SourceOrStandIn};
 use crate::time::{Duration, EventTime, Time, WallTime};

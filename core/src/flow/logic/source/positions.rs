@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use crate::api::source::Partition;
+use crate::common::limits::JUMP_RECORDS;
 use crate::flow::logic::at_most_once::take_claim;
-use crate::limits::JUMP_RECORDS;
 use crate::time::EventTime;
 
 /// The event times of a partition, which its position contains behind what the source gave. So the

@@ -7,9 +7,9 @@
 use crate::api::record::{Meta, Record};
 use crate::api::source::{Probed, Samples, Source, SourceContext};
 use crate::clock::{PartitionClocks, PartitionProbe};
+use crate::common::limits::{PROBED_PER_SLICE, SAMPLES_FIRST, SAMPLES_FURTHER};
 use crate::flow::chain::push::{Guard, Push, guarded};
 use crate::flow::logic::PollResult;
-use crate::limits::{PROBED_PER_SLICE, SAMPLES_FIRST, SAMPLES_FURTHER};
 
 /// How far the probes of a task are.
 #[derive(Debug, Default)]

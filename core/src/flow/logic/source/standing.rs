@@ -12,8 +12,8 @@ use crate::api::source::{
     UNANSWERED_SINCE, UNSORTED_PARTITIONS, WAITS_FOR_END, WAITS_SINCE, is_real_partition,
 };
 use crate::clock::PartitionClocks;
+use crate::common::limits::UNANSWERED_AFTER;
 use crate::flow::chain::push::Push;
-use crate::limits::UNANSWERED_AFTER;
 use crate::pace::{SourceClock, SourceStanding};
 use crate::time::{EventTime, Time};
 

@@ -8,7 +8,7 @@ use super::feeding::{TableFeeding, TableLoad};
 use super::pacer::PauseMode;
 use super::positions::{PositionOrder, PositionTimes, take_times};
 use crate::api::source::{ARRIVALS, Partition, Source, SourceContext, is_real_partition};
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::chain::push::Push;
 use crate::flow::logic::at_most_once::take_claim;
 use crate::flow::logic::{Assignment, Cx};

@@ -4,10 +4,10 @@ use alloc::string::String;
 
 use super::{SourceLogic, standing};
 use crate::api::source::{Source, is_real_partition};
-use crate::flow::chain::push::Push;
-use crate::limits::{
+use crate::common::limits::{
     RECORDS_PER_READER, WATERMARK_INTERVAL, WATERMARK_INTERVAL_MAX, WATERMARK_READERS_MAX,
 };
+use crate::flow::chain::push::Push;
 use crate::stand_in::SourceOrStandIn;
 use crate::time::{Duration, Time};
 

@@ -8,12 +8,12 @@ use alloc::string::{String, ToString};
 
 use super::{ActiveCall, StatefulLogic, StatefulOperator, one_by_one};
 use crate::api::record::{Meta, Record};
+use crate::common::limits::KEYS_PER_LOAD;
 use crate::flow::chain::push::{Guard, Push, Quarantined, guarded, view_of};
 use crate::flow::logic::{Cx, Work};
 use crate::flow::state::pages::PageReader;
 use crate::flow::state::saved::OperatorState;
 use crate::flow::state::{NeededHashes, ResidentKeys};
-use crate::limits::KEYS_PER_LOAD;
 use crate::time::EventTime;
 
 impl<S: StatefulOperator, P: Push<S::Out>> StatefulLogic<S, P> {

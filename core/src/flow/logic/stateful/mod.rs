@@ -31,7 +31,8 @@ use crate::api::source::ConnectorFigure;
 use crate::api::table::TableCopy;
 use crate::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
 use crate::batch::Batch;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
+use crate::common::limits::BATCH_BYTES;
 use crate::flow::chain::push::{Guard, Push, Quarantined, ReplayOutcome, guarded};
 use crate::flow::chain::segment::ChainSegment;
 use crate::flow::logic::at_most_once::ClockClaims;
@@ -41,7 +42,6 @@ use crate::flow::state::pages::Paging;
 use crate::flow::state::saved::OperatorState;
 use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter};
 use crate::id::Epoch;
-use crate::limits::BATCH_BYTES;
 use crate::time::{EventTime, MICRO, WallTime};
 
 /// The port of an operator's second output: the side output of a process, the late records of

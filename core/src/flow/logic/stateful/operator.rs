@@ -10,7 +10,7 @@ use crate::api::key::Key;
 use crate::api::process::Timer;
 use crate::api::record::{Meta, Record};
 use crate::api::table::TableCopy;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::logic::{Cx, Work};
 use crate::flow::outputs::Outputs;
 use crate::flow::state::pages::Paging;

@@ -21,11 +21,11 @@ use crate::api::either::Either;
 use crate::api::key::Key;
 use crate::api::process::{MapState, Process, ProcessContext, States, ValueState};
 use crate::api::record::{Owned, Record, encoded};
+use crate::common::limits::RECORDS_PER_SLICE;
 use crate::flow::chain::tail::KeyFn;
 use crate::flow::operators::join::newest::{RowVersion, VersionedRow};
 use crate::flow::operators::join::table::{IsDeleteFn, RowArrivals};
 use crate::flow::state::clocks::LAST;
-use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{Duration, EventTime, MICRO};
 
 /// What has become of a left row: the foreign key, the row's own key, and the row. Without the row,

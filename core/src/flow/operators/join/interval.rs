@@ -15,7 +15,8 @@ use crate::api::conversion::Conversion;
 use crate::api::either::Either;
 use crate::api::key::{Key, Scoped};
 use crate::api::record::{Malformed, Meta, Owned, Record};
-use crate::fault::Fault;
+use crate::common::fault::Fault;
+use crate::common::limits::RECORDS_PER_SLICE;
 use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::Cx;
 use crate::flow::logic::stateful::{EmittedRecords, MissedResults, StatefulOperator};
@@ -23,7 +24,6 @@ use crate::flow::operators::join::buffer::{BufferOffset, BufferedRecord, JoinBuf
 use crate::flow::operators::window::Spans;
 use crate::flow::operators::window::spans::saved_span;
 use crate::flow::state::{RowFormat, RowStore, RowValue, TimePeriods, TimedRow};
-use crate::limits::RECORDS_PER_SLICE;
 use crate::time::{Duration, EventTime, MICRO};
 
 /// Slices of the span in which the partners of a record lie.

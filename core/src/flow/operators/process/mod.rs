@@ -21,6 +21,7 @@ use crate::api::process::{
 };
 use crate::api::record::{Malformed, Meta, Record, take_len};
 use crate::api::table::TableCopy;
+use crate::common::limits::TIMERS_IN_A_ROW_MAX;
 use crate::flow::chain::tail::KeyFn;
 pub(crate) use crate::flow::logic::stateful::SIDE_PORT;
 use crate::flow::logic::stateful::{EmittedRecords, MissedResults, StatefulOperator};
@@ -31,7 +32,6 @@ use crate::flow::state::growth::EncodedValue;
 use crate::flow::state::pages::Paging;
 use crate::flow::state::saved::{LoadedMeta, OperatorState, SnapshotMeta};
 use crate::flow::state::{Cache, EntryHandle, SnapshotReader};
-use crate::limits::TIMERS_IN_A_ROW_MAX;
 use crate::time::{EventTime, WallTime};
 use keyed_states::{AtKey, NamedStates, ProcessStore, StateKey, view};
 use paged::PagedKey;

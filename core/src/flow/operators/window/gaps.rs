@@ -14,7 +14,7 @@ use arrayvec::ArrayVec;
 use crate::api::key::Key;
 use crate::api::record::{Meta, Record, encoded};
 use crate::api::window::{Firing, Window};
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::stateful::{EmittedRecords, MissedResults, StatefulOperator};
 use crate::flow::logic::{Cx, Work};

@@ -26,7 +26,7 @@ use crate::api::record::{Meta, Record};
 use crate::api::state::State;
 use crate::api::window::Firing;
 pub use crate::api::window::Window;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::stateful::{EmittedRecords, MissedResults, StatefulOperator, one_by_one};
 use crate::flow::logic::{Cx, Work};

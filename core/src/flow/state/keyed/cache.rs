@@ -13,7 +13,7 @@ use crate::api::key::Key;
 use crate::api::process::Timer;
 use crate::api::record::{Malformed, Record};
 use crate::api::state::State;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::state::clocks::GroupClocks;
 use crate::flow::state::group::EntryChange;
 use crate::flow::state::lsm::cache::Cache;

@@ -48,7 +48,7 @@ use crate::api::process::Timer;
 use crate::api::record::Record;
 use crate::api::state::State;
 use crate::batch::inlined;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::logic::{SnapshotOrder, SnapshotOutline};
 use crate::id::Epoch;
 use crate::time::{Duration, EventTime, WallTime};

@@ -11,7 +11,7 @@ use crate::api::key::Key;
 use crate::api::process::Timer;
 use crate::api::record::{Malformed, Record};
 use crate::api::state::State;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::state::lsm::TableKind;
 use crate::flow::state::lsm::residents::USES_MAX;
 use crate::flow::state::pages::{PageId, PageName, Pager, Pages, Paging};

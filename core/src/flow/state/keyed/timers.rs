@@ -8,7 +8,7 @@ use super::undo::UndoEntry;
 use crate::api::key::{Key, Scoped};
 use crate::api::process::{OverdueTimer, Timer};
 use crate::api::record::{Record, encoded};
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::state::TimePeriods;
 use crate::flow::state::clocks::LAST;
 use crate::flow::state::lsm::TableKind;

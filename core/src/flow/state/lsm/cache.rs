@@ -10,7 +10,7 @@ use super::{LsmEntry, RawEntry, UnsortedEntries};
 use crate::api::key::{Key, KeyArena};
 use crate::api::record::Malformed;
 use crate::api::state::State;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::state::SnapshotReader;
 use crate::flow::state::group::{EntryChange, EntrySlot, GroupTable};
 use crate::flow::state::pages::{Page, PageId, Pages};

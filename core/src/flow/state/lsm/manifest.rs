@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::entry::{ByClock, put_block, take_block};
 use super::sst::SstInfo;
 use super::{HashRange, LsmTree, SortedRun};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::flow::state::SnapshotError;
 use crate::flow::state::lsm::lazy_expiry::ExpiryHistory;
 

@@ -5,7 +5,7 @@
 //! period. A key's entries stay in its key group, and lie there in the order of time.
 
 use crate::api::key::key_group;
-use crate::limits::KEY_GROUPS_MAX;
+use crate::common::limits::KEY_GROUPS_MAX;
 use crate::time::{Duration, EventTime, micros};
 
 /// A key has this many periods, half of them before 1970. The first and the last one also have all

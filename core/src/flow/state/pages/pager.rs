@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Page, PageId, PageKind, Pages, Paging, PriorPage, WAKING, fold_page};
 use crate::api::record::{Malformed, Record};
 use crate::api::state::State;
-use crate::fault::Fault;
+use crate::common::fault::Fault;
 use crate::flow::state::lsm::periods::nth_hash;
 use crate::flow::state::lsm::{
     FAILURES_MAX, FetchedBlocks, LsmTree, RawEntry, ReadCoverage, TableKind, for_each_key,

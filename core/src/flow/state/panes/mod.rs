@@ -27,8 +27,8 @@ use super::storage::EntryStorage;
 use super::table::{EntryId, Table};
 use crate::api::key::{Key, Scoped, key_group};
 use crate::api::state::State;
+use crate::common::limits::KEY_GROUPS_MAX;
 use crate::id::Epoch;
-use crate::limits::KEY_GROUPS_MAX;
 use crate::time::EventTime;
 
 /// This many windows are found without a search, if they were used last: a power of two.

@@ -9,9 +9,9 @@ use proptest::prelude::*;
 
 use crate::api::key::{Key, groups_of_task, key_group};
 use crate::api::record::Ref;
+use crate::common::limits::SNAPSHOT_ENTRIES_PER_SLICE;
 use crate::flow::state::*;
 use crate::id::Epoch;
-use crate::limits::SNAPSHOT_ENTRIES_PER_SLICE;
 
 const GROUPS: u32 = 3;
 type Names = Ref<str>;

@@ -19,10 +19,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::WorkerReports;
-use crate::backoff::Backoff;
+use crate::common::backoff::Backoff;
+use crate::common::fault::{Fault, Faults};
 use crate::control::health::{AwaitedResource, CHECK_TIMEOUT, COMPLAINTS_MAX};
 use crate::control::{Address, Complaint, ControlMessage, HealthMessage, Peer, Role};
-use crate::fault::{Fault, Faults};
 use crate::id::{AppId, NodeId};
 use crate::master::MasterEffect;
 use crate::master::state::{App, State};
@@ -367,7 +367,7 @@ impl HostHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fault::NoFaults;
+    use crate::common::fault::NoFaults;
 
     #[test]
     fn a_node_that_loses_the_store_and_its_peers_is_blocklisted_once_and_returns_once() {

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::control::{AppOutcome, AppSpec, ProcessId, Role};
 use crate::crdt::Lattice;
 use crate::id::{AppId, ExecutorId, NodeId};

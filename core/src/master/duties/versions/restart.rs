@@ -6,8 +6,9 @@ use alloc::format;
 use super::handover::hand_over;
 use super::prepare::prepare;
 use super::update::takeover;
+use crate::common::fault::{Fault, Faults};
+use crate::common::limits::TERMS_PER_APP;
 use crate::control::{AppOutcome, AppSpec, DesiredState, ProcessId, Reply, Role};
-use crate::fault::{Fault, Faults};
 use crate::id::{AppId, AppTerm, ExecutorId, RequestId};
 use crate::master::duties::requests::{admit, answered, done, on_wish, own_folder};
 use crate::master::duties::{LeaderView, StateChange, WaitReasons};
@@ -22,12 +23,6 @@ pub(crate) const RESTART_PATIENCE: Duration = Duration::from_secs(30);
 /// system call, for example on a dead mount, cannot be killed. The commit log does not accept its
 /// epochs any more, as with a process on a lost worker.
 pub(crate) const EXIT_PATIENCE: Duration = Duration::from_secs(10);
-/// If an app continues from the state of another one, its first term is its id times this number.
-/// Ids rise, so this term is higher than that of every app master that wrote to the folder's commit
-/// log before, even if the masters have forgotten its app. The attempts of the two apps differ as
-/// well, which matters because sinks use them in the names of what they write. An app never has
-/// nearly this many app masters.
-pub const TERMS_PER_APP: u64 = 4_096;
 
 /// The first term of an app that continues from the state of an earlier one.
 pub(in crate::master::duties) fn outranking(id: AppId) -> AppTerm {

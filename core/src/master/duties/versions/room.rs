@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use core::{mem, slice};
 
 use super::handover::{is_renamed, takes_over};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::control::{DesiredState, ProcessId, Resources};
 use crate::id::{AppId, NodeId};
 use crate::master::duties::placement::{needs, request};
@@ -405,9 +405,9 @@ fn product(one: Resources, count: u32) -> Resources {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::common::fault::NoFaults;
     use crate::control::{Address, AppSpec, ProcessState, Role, WorkerReport};
     use crate::crdt::{Max, Register, Stamp};
-    use crate::fault::NoFaults;
     use crate::id::{ExecutorId, Incarnation, MasterTerm};
     use crate::master::duties::{
         AppReports, HeardWorkers, HostHealth, InputLocality, RecentFailures, VersionIndex,

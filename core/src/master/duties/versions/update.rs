@@ -7,11 +7,11 @@ use alloc::vec::Vec;
 
 use super::prepare::runs_on;
 use super::room::FreeRoom;
+use crate::common::fault::{Fault, Faults};
+use crate::common::limits::RESTARTS_MAX;
 use crate::control::{AppOutcome, AppSpec, DesiredState, JobArguments, Reply};
 use crate::crdt::Max;
-use crate::fault::{Fault, Faults};
 use crate::id::{AppId, RequestId};
-use crate::limits::RESTARTS_MAX;
 use crate::master::duties::autoscaling::granted;
 use crate::master::duties::placement::needs;
 use crate::master::duties::preemption::vacate_surplus;

@@ -1,7 +1,7 @@
 //! The random runs find each seeded bug, because it breaks one of the rules.
 
 use super::random::{impatient, run, run_full};
-use crate::fault::{Fault, Faults, Rare};
+use crate::common::fault::{Fault, Faults, Rare};
 
 /// The runs must find each bug within this many seeds.
 const SEEDS: u64 = 300;

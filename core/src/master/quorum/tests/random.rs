@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::super::{Formation, PREFIX, QuorumInput, QuorumRole};
 use super::world::{Weather, World};
-use crate::fault::{Fault, Faults, NoFaults, Rare};
+use crate::common::fault::{Fault, Faults, NoFaults, Rare};
 use crate::id::NodeId;
 use crate::time::{Duration, Time, millis};
 

@@ -9,8 +9,8 @@ use alloc::vec::Vec;
 use super::super::{Formation, VotersError};
 use super::random::restart;
 use super::world::{Weather, World};
+use crate::common::fault::NoFaults;
 use crate::control::{Address, VoteClaim};
-use crate::fault::NoFaults;
 use crate::id::{Incarnation, NodeId};
 use crate::time::{Time, millis, seconds};
 

@@ -14,10 +14,10 @@ use super::super::{
     QuorumMessage, QuorumRole,
 };
 use super::Updates;
+use crate::common::fault::Faults;
+use crate::common::random::Random;
 use crate::control::{Address, VoteClaim};
-use crate::fault::Faults;
 use crate::id::{Incarnation, MasterTerm, NodeId, Token};
-use crate::random::Random;
 use crate::request::{DiskReply, DiskRequest};
 use crate::time::{Duration, Time, millis};
 

@@ -7,11 +7,11 @@ use axum::Json;
 use axum::extract::{Path, State};
 use futures_util::stream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use gear_core::common::limits::SAVEPOINT_DEADLINE;
 use gear_core::control::ReasonKind;
 use gear_core::control::{AppOutcome, AppStatus};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::Epoch;
-use gear_core::limits::SAVEPOINT_DEADLINE;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 
 use super::TAG;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use gear_core::change::UpdateScope;
+use gear_core::common::dag::part::going_on;
 use gear_core::control::{AppSpec, AppStatus, ClusterStatus, WorkerStatus};
-use gear_core::dag::part::going_on;
 use indicatif::BinaryBytes;
 
 use super::planning::Planned;

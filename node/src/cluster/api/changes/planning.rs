@@ -5,9 +5,9 @@ use std::sync::Arc;
 use gear_core::change::{
     self, ChangePlan, ChangeRefusal, ChangeRequest, DescribedJob, UpdateFacts, Versions,
 };
+use gear_core::common::dag::PartError;
+use gear_core::common::dag::scale::find;
 use gear_core::control::{AppSpec, AppStatus, DROP_STATE, JobArguments};
-use gear_core::dag::PartError;
-use gear_core::dag::scale::find;
 
 use crate::cluster::api::apps::forgotten::check_state;
 use crate::cluster::api::{Api, Describer, Digest};

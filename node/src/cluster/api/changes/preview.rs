@@ -3,8 +3,8 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use gear_core::change::{ChangeRequest, UpdateScope, Versions};
+use gear_core::common::dag::{Graph, Kind, diff};
 use gear_core::control::{AppStatus, ClientRequest, DROP_STATE};
-use gear_core::dag::{Graph, Kind, diff};
 use gear_core::id::AppId;
 
 use super::pause::describe_pause;

@@ -8,11 +8,11 @@ use std::time::SystemTime;
 use async_trait::async_trait;
 use gear_core::app::QuarantineResult;
 use gear_core::checkpoint::{EpochRecord, Record};
+use gear_core::common::dag::{Graph, Kind, Processor};
 use gear_core::control::{
     Address, AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, DesiredState, Grant,
     ProcessId, ProcessState, Reason, Reply, Resources, Role, WorkerStatus,
 };
-use gear_core::dag::{Graph, Kind, Processor};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId,

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use axum::http::StatusCode;
 use gear_core::checkpoint::{EpochRecord, Record};
+use gear_core::common::limits::TERMS_PER_APP;
 use gear_core::id::{AppId, AppTerm, Epoch};
-use gear_core::master::duties::TERMS_PER_APP;
 use serde_json::json;
 
 use super::double::{Double, FINISHED, RUNNING};

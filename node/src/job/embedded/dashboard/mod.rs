@@ -20,8 +20,8 @@ use std::time::{Duration, SystemTime};
 
 use gear_connectors::internal::durable::{self, PRIVATE_FILE};
 use gear_core::app::{AppMaster, Outcome, QuarantineRequest, QuarantineResult, Stage};
-use gear_core::collect::CollectMap;
-use gear_core::dag::Edge;
+use gear_core::common::collect::CollectMap;
+use gear_core::common::dag::Edge;
 use gear_core::dsl::Job;
 use gear_core::effect::Effect;
 use gear_core::id::{AppId, ExecutorId};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::checkpoint::record::{AttemptRecord, EpochRecord, Record};
-use gear_core::escape::one_line;
+use gear_core::common::escape::one_line;
 use gear_core::id::{AppId, Epoch};
 use gear_core::time::Time;
 

@@ -9,7 +9,7 @@ use super::lead::BytesAhead;
 use super::ranking::{PartitionRank, PartitionRanking};
 use crate::api::source::{ReadOrder, TimeOrder};
 use crate::clock::PartitionClocks;
-use crate::limits::{LEAD_REPORTS, READ_FIRST_MAX, READ_ONLY_MAX};
+use crate::common::limits::{LEAD_REPORTS, READ_FIRST_MAX, READ_ONLY_MAX};
 use crate::pace::LeadLimit;
 use crate::time::{EventTime, Time};
 

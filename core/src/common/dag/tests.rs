@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use super::explain::{explain_dot, explain_text};
 use super::*;
 use crate::api::key::{groups_of_task, key_group, task_of_group};
+use crate::common::limits::{KEY_GROUPS_DEFAULT, PROCESSORS_MAX};
 use crate::id::{ChannelId, ProcessorId, TaskId};
-use crate::limits::{KEY_GROUPS_DEFAULT, PROCESSORS_MAX};
 
 fn port(name: &str, record: &str) -> Port {
     Port { name: name.into(), record: record.into() }
@@ -205,7 +205,7 @@ fn an_invalid_name_inside_a_chain_runs_with_a_warning() {
         assert_eq!(validate(&graph), Ok(()));
         let found = warnings(&graph);
         assert_eq!(found, [GraphWarning::InvalidName { operator: name.into() }]);
-        assert!(!found[0].to_string().contains(crate::escape::is_control), "{}", found[0]);
+        assert!(!found[0].to_string().contains(crate::common::escape::is_control), "{}", found[0]);
         let text = explain_text(&graph);
         assert_eq!(text.lines().count(), explain_text(&words()).lines().count(), "{text}");
     }

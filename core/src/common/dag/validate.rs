@@ -5,8 +5,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::graph::{Edge, Graph, Kind, Partitioner, Processor};
+use crate::common::limits::{KEY_GROUPS_MAX, PROCESSORS_MAX};
 use crate::id::ProcessorId;
-use crate::limits::{KEY_GROUPS_MAX, PROCESSORS_MAX};
 
 /// Longest uid in bytes. It is a part of a file name, and most file systems allow 255 bytes for
 /// that.

@@ -1,6 +1,6 @@
 //! Every limit of the engine, with its unit and its reason.
 
-use crate::backoff::Backoff;
+use crate::common::backoff::Backoff;
 use crate::time::Duration;
 
 /// Key groups of an app, unless set. They are fixed with its first epoch, so there must be enough
@@ -412,3 +412,10 @@ const _: () = assert!(BATCH_BYTES * 2 <= CHANNEL_WINDOW_BYTES, "a window holds t
 const _: () = assert!(CHANNEL_WINDOW_BYTES_MIN <= CHANNEL_WINDOW_BYTES);
 const _: () = assert!(CHANNEL_WINDOW_BYTES <= CHANNEL_WINDOW_BYTES_MAX);
 const _: () = assert!(KEY_GROUPS_DEFAULT <= KEY_GROUPS_MAX);
+
+/// If an app continues from the state of another one, its first term is its id times this number.
+/// Ids rise, so this term is higher than that of every app master that wrote to the folder's commit
+/// log before, even if the masters have forgotten its app. The attempts of the two apps differ as
+/// well, which matters because sinks use them in the names of what they write. An app never has
+/// nearly this many app masters.
+pub const TERMS_PER_APP: u64 = 4_096;

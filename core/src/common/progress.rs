@@ -2,8 +2,8 @@
 //! executors and the restarts of its processes all follow this rule, and until then users see why a
 //! task has failed.
 
+use crate::common::limits::{FORGOTTEN_AFTER, PROGRESS_EPOCHS};
 use crate::id::Epoch;
-use crate::limits::{FORGOTTEN_AFTER, PROGRESS_EPOCHS};
 use crate::time::Time;
 
 /// What an app, or a part of it, has reached at some time.

@@ -16,8 +16,8 @@ use core::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 
+use crate::common::limits::REASON_CHARS_MAX;
 use crate::id::ExecutorId;
-use crate::limits::REASON_CHARS_MAX;
 pub(crate) use question::answer_now;
 pub use question::{AnswerFuture, Answering, BlockingCall, KeptConnection, Question, Service};
 pub use ranges::{BlockingRanges, ObjectRanges, Ranges};

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::fmt::Write as _;
 
 use super::graph::{Edge, Graph, Processor};
-use crate::escape::{is_control, one_line};
+use crate::common::escape::{is_control, one_line};
 use crate::id::ProcessorId;
 
 /// The graph as lines: each processor after those that it reads, and below it the streams that it

@@ -9,7 +9,7 @@ use core::ops::Range;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 use crate::id::{ChannelId, ProcessorId, TaskId};
 
 /// A job's graph. Processors and edges are identified by their places in the lists.

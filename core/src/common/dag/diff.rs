@@ -8,7 +8,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::graph::{Edge, Graph, Kind, Partitioner, Port, Processor};
-use crate::collect::CollectMap;
+use crate::common::collect::CollectMap;
 
 /// The changes that turn one graph into another. Lists are sorted by uid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-use crate::backoff::Backoff;
+use crate::common::backoff::Backoff;
 use crate::time::{Duration, Time};
 
 /// The least times between two warnings about one cause.
