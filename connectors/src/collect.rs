@@ -8,7 +8,7 @@ use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::{Owned, Record};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 
 use crate::versioned;
 

@@ -7,7 +7,7 @@ use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Files, Owned};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::{Duration, EventTime, Time};
 
 use crate::random::{GOLDEN, below, mix};

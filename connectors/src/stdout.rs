@@ -11,7 +11,7 @@ use gear_core::api::sink::{
 use gear_core::effect::{IoError, IoRequest};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
-use gear_core::message::{ObjectRef, Pending};
+use gear_core::protocol::message::{ObjectRef, Pending};
 
 use crate::format::Format;
 use crate::segment::Segment;

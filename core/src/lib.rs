@@ -23,8 +23,6 @@ pub mod api;
 #[doc(hidden)]
 pub mod app;
 #[doc(hidden)]
-pub mod batch;
-#[doc(hidden)]
 pub mod capture;
 #[doc(hidden)]
 pub mod change;
@@ -34,12 +32,8 @@ pub mod clock;
 #[doc(hidden)]
 pub mod common;
 #[doc(hidden)]
-pub mod control;
-#[doc(hidden)]
 pub mod crdt;
 pub mod dsl;
-#[doc(hidden)]
-pub mod effect;
 #[doc(hidden)]
 pub mod executor;
 #[doc(hidden)]
@@ -47,30 +41,22 @@ pub mod flow;
 #[doc(hidden)]
 pub mod host;
 #[doc(hidden)]
-pub mod link;
-#[doc(hidden)]
 pub mod lookup;
 #[doc(hidden)]
 pub mod master;
 #[doc(hidden)]
-pub mod message;
-#[doc(hidden)]
-pub mod metrics;
-#[doc(hidden)]
-pub mod pace;
+pub mod protocol;
 pub mod scheduler;
 #[doc(hidden)]
 pub mod stand_in;
 #[doc(hidden)]
-pub mod tail;
-#[doc(hidden)]
 pub mod task;
 pub mod time;
-#[doc(hidden)]
-pub mod wire;
 #[doc(hidden)]
 pub mod worker;
 
 // The manual shows these paths.
 #[doc(hidden)]
 pub use common::{id, request};
+#[doc(hidden)]
+pub use protocol::effect;

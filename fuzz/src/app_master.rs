@@ -4,7 +4,7 @@ use gear_core::app::{AppMaster, AppPlan, Placement, ProcessorPlan};
 use gear_core::checkpoint::record::Identity;
 use gear_core::effect::StoreRequest;
 use gear_core::id::{ExecutorId, ProcessorId, Token};
-use gear_core::message::Input;
+use gear_core::protocol::message::Input;
 use gear_core::time::{Time, seconds};
 
 use crate::script::{Script, requests};

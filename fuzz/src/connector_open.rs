@@ -5,7 +5,7 @@ use gear_connectors::{collect, files, generate, stdout};
 use gear_core::api::sink::{IoQueue, Sink as _, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::source::{Source as _, SourceConnector, SourceContext};
 use gear_core::id::Attempt;
-use gear_core::message::{Partition, Pending};
+use gear_core::protocol::message::{Partition, Pending};
 use gear_core::time::{Time, WallTime};
 
 /// Opens every connector with the bytes as its position or sink state.

@@ -1,8 +1,8 @@
 //! Decodes bytes from a connection as frames and their items. Valid ones must encode to the same
 //! bytes.
 
-use gear_core::wire::frame::{FrameError, HEADER_BYTES, decode, encode};
-use gear_core::wire::item::{encode_item, item_of};
+use gear_core::protocol::wire::frame::{FrameError, HEADER_BYTES, decode, encode};
+use gear_core::protocol::wire::item::{encode_item, item_of};
 
 /// The place of the checksum: at the end of the header.
 const CRC_AT: usize = HEADER_BYTES - 4;

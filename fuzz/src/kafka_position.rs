@@ -5,7 +5,7 @@ use gear_connectors::kafka::model::{ModelCluster, ModelConsumers, ModelRecord};
 use gear_connectors::kafka::{self, WhenGone};
 use gear_connectors::model::ModelDisk;
 use gear_core::api::source::{Advance, Source as _, SourceConnector as _, SourceContext};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::{Time, WallTime, seconds};
 
 /// Enough steps to get every answer and read all records.

@@ -2,15 +2,15 @@
 
 use std::collections::VecDeque;
 
-use gear_core::control::Peer;
+use gear_core::protocol::control::Peer;
 use gear_core::flow::batch::Batch;
 use gear_core::id::{AppId, Attempt, ChannelId, Epoch, ExecutorId};
 use gear_core::common::limits::BATCH_BYTES;
-use gear_core::link::{Link, LinkConfig, LinkEvent};
-use gear_core::message::{Item, Message};
+use gear_core::protocol::link::{Link, LinkConfig, LinkEvent};
+use gear_core::protocol::message::{Item, Message};
 use gear_core::time::{Duration, EventTime, Time};
-use gear_core::wire::frame::{FrameHeader, FrameKind, encode};
-use gear_core::wire::stream::encode_entry;
+use gear_core::protocol::wire::frame::{FrameHeader, FrameKind, encode};
+use gear_core::protocol::wire::stream::encode_entry;
 
 use crate::script::Script;
 

@@ -2,8 +2,8 @@
 
 use gear_core::checkpoint::record::{EpochRecord, Identity};
 use gear_core::common::dag::Graph;
-use gear_core::message::{EpochStart, Partition, TaskSnapshot};
-use gear_core::wire::message::{decode_message, encode_message, message_kind};
+use gear_core::protocol::message::{EpochStart, Partition, TaskSnapshot};
+use gear_core::protocol::wire::message::{decode_message, encode_message, message_kind};
 
 /// Decodes the bytes as they are, and as the content of a valid message.
 pub fn run(bytes: &[u8]) {

@@ -6,7 +6,7 @@ use gear_core::checkpoint::record::{
     AttemptRecord, ClosedRecord, Fence, Identity, Record, TaskKey,
 };
 use gear_core::id::{AppTerm, Attempt, Epoch};
-use gear_core::message::{ObjectRef, Partition, TaskSnapshot};
+use gear_core::protocol::message::{ObjectRef, Partition, TaskSnapshot};
 
 /// The name and the content of each file, relative to `corpus`.
 #[must_use]

@@ -1,11 +1,11 @@
 //! Decodes bytes from a connection as its entries. They must be the same, wherever the bytes are
 //! cut.
 
-use gear_core::control::ControlMessage;
+use gear_core::protocol::control::ControlMessage;
 use gear_core::common::limits::BATCH_BYTES;
-use gear_core::link::handshake::{Hello, Refusal, Welcome};
-use gear_core::wire::message::decode_message;
-use gear_core::wire::stream::{Decoder, WireEntry, StreamError, encode_entry, kind};
+use gear_core::protocol::link::handshake::{Hello, Refusal, Welcome};
+use gear_core::protocol::wire::message::decode_message;
+use gear_core::protocol::wire::stream::{Decoder, WireEntry, StreamError, encode_entry, kind};
 
 /// The entries of a connection, and the error that ended it.
 #[derive(Debug, PartialEq)]

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use gear_core::common::random::{GOLDEN, mix};
-use gear_core::control::Address;
+use gear_core::protocol::control::Address;
 
 use crate::driver::{Connection, Listener, ReadHalf, Transport, WriteHalf};
 

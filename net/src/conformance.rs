@@ -5,8 +5,8 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gear_core::control::Address;
-use gear_core::wire::frame::OutgoingFrame;
+use gear_core::protocol::control::Address;
+use gear_core::protocol::wire::frame::OutgoingFrame;
 use tokio::time::{sleep, timeout};
 
 use crate::driver::{Connection, Listener, ReadHalf, Transport, WriteHalf};

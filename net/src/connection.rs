@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gear_core::host::process::ProcessInput;
 use gear_core::id::ConnectionId;
-use gear_core::wire::follower::Follower;
+use gear_core::protocol::wire::follower::Follower;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::time::{Instant, sleep, timeout};
@@ -187,9 +187,9 @@ mod tests {
 
     use gear_core::common::limits::BATCH_BYTES;
     use gear_core::id::{Attempt, ChannelId, Epoch};
-    use gear_core::wire::frame::{FrameHeader, FrameKind, HEADER_BYTES, encode};
-    use gear_core::wire::stream::encode_entry;
-    use gear_core::wire::{Decoder, WireEntry};
+    use gear_core::protocol::wire::frame::{FrameHeader, FrameKind, HEADER_BYTES, encode};
+    use gear_core::protocol::wire::stream::encode_entry;
+    use gear_core::protocol::wire::{Decoder, WireEntry};
     use tokio::io::{AsyncWriteExt as _, DuplexStream, duplex};
     use tokio::sync::mpsc::channel;
 

@@ -3,8 +3,8 @@
 use std::io::{self, IoSlice};
 use std::task::{Context, Poll};
 
-use gear_core::control::Address;
-use gear_core::wire::frame::OutgoingFrame;
+use gear_core::protocol::control::Address;
+use gear_core::protocol::wire::frame::OutgoingFrame;
 
 use crate::driver::{Connection, Listener, ReadHalf, Transport, WriteHalf};
 

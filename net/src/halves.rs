@@ -7,7 +7,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
 use gear_core::common::limits::BATCH_BYTES;
-use gear_core::wire::frame::OutgoingFrame;
+use gear_core::protocol::wire::frame::OutgoingFrame;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use crate::driver::{ReadHalf, WriteHalf};

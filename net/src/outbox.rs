@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 
 use gear_core::common::limits::BATCH_BYTES;
-use gear_core::wire::frame::OutgoingFrame;
+use gear_core::protocol::wire::frame::OutgoingFrame;
 use tokio::sync::Notify;
 
 use crate::halves::FRAMES_MAX;
@@ -112,7 +112,7 @@ impl Outbox {
 mod tests {
     use std::sync::Arc;
 
-    use gear_core::wire::frame::HEADER_BYTES;
+    use gear_core::protocol::wire::frame::HEADER_BYTES;
 
     use super::*;
 

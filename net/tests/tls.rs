@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use gear_core::control::Address;
+use gear_core::protocol::control::Address;
 use gear_net::either::Either;
 use gear_net::runtime::{Runtime, TransportChoice};
 use gear_net::shared::{Folder, Shared};

@@ -60,7 +60,7 @@ pub use gear_core::app::{Guarantee, Outcome};
 #[doc(inline)]
 pub use gear_core::id::TaskId;
 #[doc(inline)]
-pub use gear_core::metrics::Figures;
+pub use gear_core::protocol::metrics::Figures;
 pub use job::command::{JobMain, NoOptions, build, main, main_with};
 pub use job::embedded::{RunError, run};
 #[doc(hidden)]

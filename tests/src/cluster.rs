@@ -11,8 +11,10 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
-use gear_core::control::{AppOutcome, AppSpec, AppStatus, ClientRequest, Reply, Resources};
 use gear_core::id::{AppId, Epoch, NodeId, RequestId};
+use gear_core::protocol::control::{
+    AppOutcome, AppSpec, AppStatus, ClientRequest, Reply, Resources,
+};
 use tempfile::TempDir;
 
 use crate::control::{ANSWER, ask};

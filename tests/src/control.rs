@@ -3,11 +3,11 @@
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
-use gear_core::control::{ClientRequest, ControlMessage, Peer, Reply};
 use gear_core::id::{NodeId, RequestId};
-use gear_core::link::handshake::{ConnectionPurpose, Hello, VERSIONS};
-use gear_core::wire::stream::{encode_entry, kind};
-use gear_core::wire::{Decoder, WireEntry, decode_message, message_kind};
+use gear_core::protocol::control::{ClientRequest, ControlMessage, Peer, Reply};
+use gear_core::protocol::link::handshake::{ConnectionPurpose, Hello, VERSIONS};
+use gear_core::protocol::wire::stream::{encode_entry, kind};
+use gear_core::protocol::wire::{Decoder, WireEntry, decode_message, message_kind};
 
 /// How long to wait for an answer before the next node is asked.
 pub(crate) const ANSWER: Duration = Duration::from_secs(5);

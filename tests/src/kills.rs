@@ -4,8 +4,8 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use gear_core::control::{AppOutcome, ClientRequest, DesiredState, Reply};
 use gear_core::id::{AppId, Epoch};
+use gear_core::protocol::control::{AppOutcome, ClientRequest, DesiredState, Reply};
 
 use crate::cluster::{self, Cluster};
 use crate::process::Dice;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use gear_core::api::sink::{IoQueue, Sink as _, SinkConnector as _, SinkContext, SinkTask};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};
 
 use super::{CONTINUED_FILES_MAX, OPEN_FILES_MAX, lines_sink, sink};

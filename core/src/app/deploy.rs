@@ -18,10 +18,10 @@ use crate::checkpoint::record::TaskKey;
 use crate::checkpoint::recovery::{self, RecoveryError};
 use crate::common::fault::{Fault, Faults, Rare};
 use crate::common::progress::ProgressMark;
-use crate::control::{Address, Reason};
 use crate::effect::Effect;
 use crate::id::{Attempt, Epoch, ExecutorId, TaskId};
-use crate::message::{Deployment, ErrorKind, Message, TaskDeployment, TaskSnapshot};
+use crate::protocol::control::{Address, Reason};
+use crate::protocol::message::{Deployment, ErrorKind, Message, TaskDeployment, TaskSnapshot};
 use crate::request::Level;
 use crate::time::Time;
 

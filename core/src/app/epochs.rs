@@ -18,7 +18,7 @@ use crate::common::limits::TERMS_PER_APP;
 use crate::effect::Effect;
 use crate::id::Token;
 use crate::id::{AppTerm, Epoch};
-use crate::message::Message;
+use crate::protocol::message::Message;
 use crate::request::StoreReply;
 use crate::time::{Duration, Time, millis};
 

@@ -6,8 +6,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use crate::common::collect::CollectMap;
-use crate::control::Address;
 use crate::id::{ExecutorId, TaskId};
+use crate::protocol::control::Address;
 use crate::time::{Duration, Time};
 
 /// How long an app master waits for the wanted number of executors, and for reports of executors

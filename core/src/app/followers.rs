@@ -24,7 +24,7 @@ use crate::clock::LAST;
 use crate::common::dag::graph::timed_upstream;
 use crate::common::limits::{FOLLOWED_REPORT_EVERY, FOLLOWED_REPORT_EVERY_MAX};
 use crate::id::{ExecutorId, ProcessorId, TaskId};
-use crate::pace::{FollowOrder, SourceClock};
+use crate::protocol::pace::{FollowOrder, SourceClock};
 use crate::time::{Duration, EventTime};
 
 /// The clocks of several source tasks.
@@ -127,7 +127,7 @@ mod tests {
     use crate::checkpoint::record::Identity;
     use crate::common::dag::{Edge, Partitioner};
     use crate::id::Attempt;
-    use crate::pace::SourceClock::{Active, Ended, Follows, NoWatermarks};
+    use crate::protocol::pace::SourceClock::{Active, Ended, Follows, NoWatermarks};
 
     /// The target of the first task. Sources 0 and 1 meet at a join, and meet source 2 only at the
     /// sink.

@@ -13,7 +13,7 @@ use super::tasks::DeployedTasks;
 use crate::checkpoint::plan::{AppPlan, Guarantee, ProcessorPlan};
 use crate::checkpoint::record::TaskKey;
 use crate::id::{ExecutorId, ProcessorId, TaskId};
-use crate::message::PausedTask;
+use crate::protocol::message::PausedTask;
 use crate::time::Time;
 
 /// What an app has from the version before it, and leaves to the next one.

@@ -23,7 +23,7 @@ use crate::common::tally::{DueWarning, Tally};
 use crate::effect::Effect;
 use crate::flow::logic::source::is_in_any_order;
 use crate::id::{ProcessorId, TaskId};
-use crate::message::{QuarantineCount, TaskDeployment};
+use crate::protocol::message::{QuarantineCount, TaskDeployment};
 use crate::request::Level;
 use crate::time::{Duration, Time};
 

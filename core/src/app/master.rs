@@ -42,11 +42,11 @@ use crate::checkpoint::retention::Retention;
 use crate::common::collect::CollectMap;
 use crate::common::fault::{Faults, NoFaults, Rare};
 use crate::common::limits::{EPOCHS_UNCOMMITTED_MAX, LAST_EPOCH_WAIT};
-use crate::control::{FoundEpoch, Reason};
 use crate::effect::Effect;
 use crate::id::{Attempt, ExecutorId, LogNumber, TaskId};
-use crate::message::{ErrorKind, Input, Message, TaskReport, TaskSnapshot};
-use crate::metrics::EpochFigures;
+use crate::protocol::control::{FoundEpoch, Reason};
+use crate::protocol::message::{ErrorKind, Input, Message, TaskReport, TaskSnapshot};
+use crate::protocol::metrics::EpochFigures;
 use crate::request::{Level, Notice, Place};
 use crate::time::{Time, millis, seconds};
 

@@ -62,4 +62,4 @@ pub use scale::{changed_parallelism, changed_version};
 pub(crate) use timers::AppTimer;
 
 pub use crate::checkpoint::plan::{self, AppPlan, Guarantee, Placement, ProcessorPlan};
-pub use crate::metrics::Stage;
+pub use crate::protocol::metrics::Stage;

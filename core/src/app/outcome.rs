@@ -7,7 +7,7 @@ use crate::checkpoint::log::LogError;
 use crate::checkpoint::recovery::RecoveryError;
 use crate::checkpoint::savepoint::SavepointError;
 use crate::id::{AppTerm, Epoch, ExecutorId, TaskId};
-pub use crate::metrics::Stage;
+pub use crate::protocol::metrics::Stage;
 use crate::time::Duration;
 
 /// How an app ended.

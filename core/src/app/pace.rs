@@ -1,4 +1,4 @@
-//! The app master's part in making sources wait for each other: see [`crate::pace`].
+//! The app master's part in making sources wait for each other: see [`crate::protocol::pace`].
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -14,8 +14,8 @@ use crate::common::dag::graph::upstream;
 use crate::common::limits::{ALLOWANCE_PARTS, STALL_NOTICE_AFTER};
 use crate::effect::Effect;
 use crate::id::{AppTerm, ExecutorId, ProcessorId, TaskId};
-use crate::message::Message;
-use crate::pace::{LeadLimit, PaceOrder, PaceReport, SourceStanding};
+use crate::protocol::message::Message;
+use crate::protocol::pace::{LeadLimit, PaceOrder, PaceReport, SourceStanding};
 use crate::request::Level;
 use crate::time::{EventTime, Time};
 

@@ -15,7 +15,7 @@ use crate::checkpoint::coordinator::CollectedEpoch;
 use crate::common::fault::Faults;
 use crate::effect::Effect;
 use crate::id::{ExecutorId, ProcessorId, TaskId};
-use crate::message::RecentQuarantine;
+use crate::protocol::message::RecentQuarantine;
 use crate::request::FirstAnswer;
 
 /// Fewer refused records than this say nothing about a version: any version meets bad ones.

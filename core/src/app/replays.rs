@@ -26,7 +26,7 @@ use crate::common::limits::{REPLAY_DEADLINE, REPLAY_OBJECTS_MAX};
 use crate::effect::Effect;
 use crate::flow::chain::push::Quarantined;
 use crate::id::{AppTerm, Attempt, Epoch, TaskId, Token};
-use crate::message::{Message, ReplayCounts};
+use crate::protocol::message::{Message, ReplayCounts};
 use crate::request::{StoreReply, StoreRequest};
 use crate::task::{QuarantineGroup, decode_quarantine};
 use crate::time::Time;

@@ -9,10 +9,10 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::common::limits::HEARTBEAT_INTERVAL;
-use crate::control::{
+use crate::id::{AppId, AppTerm, Epoch, ExecutorId, MasterTerm, NodeId};
+use crate::protocol::control::{
     Address, AppOrders, AppOutcome, AppReport, DesiredState, Grant, ProcessState, ScalingAllowance,
 };
-use crate::id::{AppId, AppTerm, Epoch, ExecutorId, MasterTerm, NodeId};
 use crate::request::shortened;
 use crate::time::Time;
 

@@ -18,9 +18,9 @@ use super::{QuarantineReply, QuarantineRequest};
 use crate::checkpoint::coordinator;
 use crate::checkpoint::record::{EpochRecord, TaskKey};
 use crate::common::fault::Faults;
-use crate::control::{Reason, ReasonKind};
 use crate::effect::Effect;
-use crate::message::Message;
+use crate::protocol::control::{Reason, ReasonKind};
+use crate::protocol::message::Message;
 use crate::task::QuarantineGroup;
 use crate::time::Time;
 

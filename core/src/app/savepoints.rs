@@ -17,9 +17,9 @@ use crate::checkpoint::repeated_input::check_input;
 use crate::checkpoint::savepoint::{SavepointError, SavepointRestore, SavepointWriter, check_name};
 use crate::checkpoint::{LANES, Retention, recovery};
 use crate::common::limits::SAVEPOINT_DEADLINE;
-use crate::control::Reason;
 use crate::effect::Effect;
 use crate::id::{Attempt, Epoch, LogNumber, Token};
+use crate::protocol::control::Reason;
 use crate::request::{Level, StoreReply};
 use crate::time::Time;
 

@@ -31,10 +31,10 @@ use crate::common::dag::graph::add_connected;
 use crate::common::dag::{Edge, Graph, Partitioner};
 use crate::common::fault::{Fault, Faults, Rare};
 use crate::common::limits::{PAUSE_DEADLINE, SCALE_DEADLINE};
-use crate::control::{AppSpec, Reason};
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ProcessorId, TaskId};
-use crate::message::Message;
+use crate::protocol::control::{AppSpec, Reason};
+use crate::protocol::message::Message;
 use crate::request::Level;
 use crate::time::{Time, millis, seconds};
 

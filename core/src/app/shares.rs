@@ -9,7 +9,7 @@ use super::outcome::Failure;
 use crate::common::fault::Faults;
 use crate::effect::Effect;
 use crate::id::{ProcessorId, TaskId};
-use crate::message::{RecentQuarantine, TaskSnapshot};
+use crate::protocol::message::{RecentQuarantine, TaskSnapshot};
 use crate::time::{Duration, Time};
 
 /// An app fails after this many periods in a row, not counting those without records. One burst of

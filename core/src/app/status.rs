@@ -12,9 +12,9 @@ use super::regions::{Region, RegionPhase};
 use crate::checkpoint::coordinator::SlowEpoch;
 use crate::checkpoint::record::EpochRecord;
 use crate::common::fault::Faults;
-use crate::control::{AppOutcome, FoundEpoch};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, TaskId};
-use crate::metrics::{
+use crate::protocol::control::{AppOutcome, FoundEpoch};
+use crate::protocol::metrics::{
     AppFigures, AuditFigures, EpochFigures, OpenFigures, ProcessFigures, ProcessorFigures,
     ProcessorKind, RegionFigures, RegionState, TaskFigures,
 };

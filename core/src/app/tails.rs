@@ -10,8 +10,8 @@ use super::master::send;
 use crate::common::fault::Faults;
 use crate::effect::Effect;
 use crate::id::ExecutorId;
-use crate::message::Message;
-use crate::tail::{self, TailRecord};
+use crate::protocol::message::Message;
+use crate::protocol::tail::{self, TailRecord};
 use crate::time::{Duration, Time};
 
 /// How long a request waits for an executor that is busy or lost. It needs no timer, because the

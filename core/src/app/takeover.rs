@@ -12,7 +12,7 @@ use crate::common::collect::CollectMap;
 use crate::common::fault::{Fault, Faults};
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, TaskId};
-use crate::message::{Deployment, Message, TaskPhase, TaskReport};
+use crate::protocol::message::{Deployment, Message, TaskPhase, TaskReport};
 use crate::request::Level;
 use crate::time::Time;
 

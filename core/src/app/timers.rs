@@ -34,7 +34,7 @@ pub enum AppTimer {
 }
 
 impl<F: Faults> AppMaster<F> {
-    /// When [`Input::Timeout`](crate::message::Input::Timeout) is due, and for what.
+    /// When [`Input::Timeout`](crate::protocol::message::Input::Timeout) is due, and for what.
     #[must_use]
     pub fn next_timeout(&self) -> Option<(Time, AppTimer)> {
         if self.outcome().is_some() {

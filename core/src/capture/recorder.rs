@@ -15,7 +15,7 @@ use crate::common::limits::RECORDS_PER_SLICE;
 use crate::dsl::{Job, SourceInfo};
 use crate::flow::logic::source::{as_given, change_as_given};
 use crate::flow::state::SourceState;
-use crate::message::{TaskDeployment, TaskSnapshot};
+use crate::protocol::message::{TaskDeployment, TaskSnapshot};
 use crate::stand_in::{AnyReader, RecordedItem, Recording, position_of};
 use crate::time::{Duration, Time, WallTime};
 

@@ -13,7 +13,7 @@ use super::request::inherited;
 use super::{ChangeRequest, Versions};
 use crate::common::collect::CollectMap;
 use crate::common::dag::Graph;
-use crate::control::{AppOutcome, AppSpec, AppStatus, DesiredState, JobArguments};
+use crate::protocol::control::{AppOutcome, AppSpec, AppStatus, DesiredState, JobArguments};
 
 /// What a user declares.
 #[derive(Clone, Debug, Default)]
@@ -172,8 +172,8 @@ fn words(all: Vec<String>) -> String {
 mod tests {
     use super::*;
     use crate::common::dag::{Kind, Processor};
-    use crate::control::Resources;
     use crate::id::AppId;
+    use crate::protocol::control::Resources;
 
     fn spec(arguments: &str, executors: u32, memory: u64) -> AppSpec {
         let arguments = arguments.split(' ').map(String::from).collect();

@@ -15,8 +15,8 @@ use crate::common::collect::CollectMap;
 use crate::common::dag::part::has_same_streams;
 use crate::common::dag::scale::find;
 use crate::common::dag::{Graph, Kind, part};
-use crate::control::{AppOutcome, AppSpec, JobArguments, TargetId};
 use crate::id::{AppId, ProcessorId};
+use crate::protocol::control::{AppOutcome, AppSpec, JobArguments, TargetId};
 
 /// What the binary of a version says about its job.
 #[derive(Clone, Debug, Default)]

@@ -3,8 +3,8 @@
 use alloc::string::String;
 
 use crate::common::dag::{PartError, ScaleError};
-use crate::control::ExecutorRange;
 use crate::id::AppId;
+use crate::protocol::control::ExecutorRange;
 
 /// Why a change is not possible. A text names no command and no option: the caller adds them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

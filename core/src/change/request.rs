@@ -6,8 +6,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::{ChangeRefusal, Versions};
-use crate::control::{AppSpec, AppStatus, ExecutorRange, JobArguments};
 use crate::id::AppId;
+use crate::protocol::control::{AppSpec, AppStatus, ExecutorRange, JobArguments};
 
 /// A change that a user asks for. What is not given stays as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,9 +7,9 @@ use crate::api::sink::ObjectRef;
 use crate::checkpoint::EpochRecord;
 use crate::checkpoint::record::TaskKey;
 use crate::common::dag::{Edge, Graph, Kind, Partitioner, Port, Processor};
-use crate::control::{AppOutcome, AppSpec, JobArguments};
 use crate::id::{AppId, LogNumber, ProcessorId};
-use crate::message::TaskSnapshot;
+use crate::protocol::control::{AppOutcome, AppSpec, JobArguments};
+use crate::protocol::message::TaskSnapshot;
 
 type Difference = fn(&mut UpdateFacts);
 

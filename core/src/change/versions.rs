@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 
 use super::ChangeRefusal;
 use super::request::inherited;
-use crate::control::{AppOutcome, AppSpec, AppStatus, DesiredState, EarlierVersions};
 use crate::id::AppId;
+use crate::protocol::control::{AppOutcome, AppSpec, AppStatus, DesiredState, EarlierVersions};
 
 /// One of the apps that have used the same state.
 #[derive(Clone, Debug)]

@@ -369,7 +369,7 @@ mod tests {
 
     use super::*;
     use crate::common::dag::{Kind, Processor};
-    use crate::message::TaskSnapshot;
+    use crate::protocol::message::TaskSnapshot;
 
     /// The thread of each task, processor by processor.
     fn threads(parallelism: &[u32], threads: u32) -> Vec<u32> {

@@ -9,7 +9,7 @@ use crate::checkpoint::record::EpochRecord;
 use crate::common::collect::CollectMap;
 use crate::common::dag::{Partitioner, TABLE_INPUT};
 use crate::id::{ProcessorId, TaskId};
-use crate::message::TaskDeployment;
+use crate::protocol::message::TaskDeployment;
 
 /// Ends the tasks whose whole input had been read in the epoch from which they continue. A source
 /// lets its stream end as soon as such an epoch has committed, so that what its readers write at
@@ -91,7 +91,7 @@ mod tests {
     use crate::api::source::Partition;
     use crate::checkpoint::record::Identity;
     use crate::common::dag::Edge;
-    use crate::message::TaskSnapshot;
+    use crate::protocol::message::TaskSnapshot;
 
     /// The first processors are sources.
     fn plan(sources: u32, parallelism: u32, edges: &[(u32, u32, Partitioner)]) -> AppPlan {

@@ -15,7 +15,7 @@ use super::quarantine::QuarantineIndex;
 use crate::api::sink::ObjectRef;
 use crate::common::limits::LOG_NUMBER_MAX;
 use crate::id::{AppTerm, Attempt, Epoch, LogNumber};
-use crate::message::TaskSnapshot;
+use crate::protocol::message::TaskSnapshot;
 
 /// The first bytes of every record.
 const MAGIC: [u8; 6] = *b"GEARCL";
@@ -201,7 +201,7 @@ mod recorded {
     use crate::api::sink::ObjectRef;
     use crate::api::source::Partition;
     use crate::id::Attempt;
-    use crate::message::TaskSnapshot;
+    use crate::protocol::message::TaskSnapshot;
     use crate::time::EventTime;
 
     /// Either owned or borrowed: both have the same encoding.

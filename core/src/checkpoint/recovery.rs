@@ -18,7 +18,7 @@ use crate::api::source::{
 use crate::checkpoint::plan::{AppPlan, Guarantee, ProcessorPlan};
 use crate::common::limits::EPOCHS_SKIPPED_AT_FALL_BACK;
 use crate::id::{Epoch, LogNumber, TaskId};
-use crate::message::{TaskDeployment, TaskSnapshot};
+use crate::protocol::message::{TaskDeployment, TaskSnapshot};
 
 /// The epoch from which an app continues.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
     use crate::checkpoint::plan::ProcessorPlan;
     use crate::checkpoint::record::{Identity, TaskKey};
-    use crate::message::TaskSnapshot;
+    use crate::protocol::message::TaskSnapshot;
 
     /// Why a job with these sources and partitions cannot follow one in which `in` has read `a`.
     fn refusal(sources: &[(&str, &str)], write_again: bool) -> Option<RecoveryError> {

@@ -18,7 +18,7 @@ use crate::common::limits::{EPOCHS_RETAINED, FENCES_RETAINED};
 use crate::effect::Effect;
 pub use crate::flow::state::lsm::{is_sst_file, is_sst_file as is_part};
 use crate::id::{AppTerm, Attempt, Epoch, LogNumber, Token};
-use crate::message::TaskSnapshot;
+use crate::protocol::message::TaskSnapshot;
 use crate::request::{Level, Notice, StoreReply, StoreRequest};
 use crate::time::Time;
 

@@ -9,7 +9,7 @@ use super::{Executor, HostedTask};
 use crate::common::fault::Faults;
 use crate::effect::Effect;
 use crate::id::{Attempt, Epoch};
-use crate::metrics::own::OwnMetrics;
+use crate::protocol::metrics::own::OwnMetrics;
 use crate::request::{Level, Notice};
 use crate::task::{Task, World};
 

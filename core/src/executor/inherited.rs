@@ -14,7 +14,7 @@ use crate::effect::Effect;
 use crate::flow::logic::{Factory, Logic, TaskInfo};
 use crate::flow::outputs::Outputs;
 use crate::id::{AppTerm, Attempt, TaskId};
-use crate::message::{Message, PausedTask};
+use crate::protocol::message::{Message, PausedTask};
 use crate::request::Place;
 use crate::task::Task;
 
@@ -140,7 +140,7 @@ mod tests {
     use crate::executor::endless::EndlessSource;
     use crate::flow::chain::push::Unguarded;
     use crate::id::{Epoch, ExecutorId, ProcessorId};
-    use crate::message::{Deployment, Input, TaskDeployment};
+    use crate::protocol::message::{Deployment, Input, TaskDeployment};
     use crate::task::{QuarantinePolicy, TaskOptions, World};
     use crate::time::{Time, WallTime};
 

@@ -12,7 +12,7 @@ use crate::flow::logic::Logic;
 use crate::flow::outputs::observer::preparing;
 use crate::flow::state::{LastObjects, SnapshotReader};
 use crate::id::{AppTerm, Attempt, Epoch, TaskId};
-use crate::message::TaskDeployment;
+use crate::protocol::message::TaskDeployment;
 
 /// State that an executor has read before its tasks are deployed, for each task that it will
 /// probably get.
@@ -136,7 +136,7 @@ mod tests {
     use crate::flow::chain::push::Guard;
     use crate::flow::outputs::Outputs;
     use crate::id::{ExecutorId, ProcessorId};
-    use crate::message::{Deployment, Input, Message};
+    use crate::protocol::message::{Deployment, Input, Message};
     use crate::request::Place;
     use crate::task::{QuarantinePolicy, TaskOptions, World};
     use crate::time::{Time, WallTime};

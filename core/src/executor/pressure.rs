@@ -1,4 +1,4 @@
-//! An executor's part in making sources wait for each other: see [`crate::pace`].
+//! An executor's part in making sources wait for each other: see [`crate::protocol::pace`].
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -14,8 +14,8 @@ use crate::common::limits::{
 };
 use crate::effect::Effect;
 use crate::id::ProcessorId;
-use crate::message::Message;
-use crate::pace::{LeadLimit, PaceOrder, PaceReport, StatePressure};
+use crate::protocol::message::Message;
+use crate::protocol::pace::{LeadLimit, PaceOrder, PaceReport, StatePressure};
 use crate::request::Place;
 use crate::time::{EventTime, Time};
 

@@ -10,7 +10,7 @@ use crate::common::collect::CollectMap;
 use crate::common::fault::{Fault, Faults};
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, ExecutorId, TaskId};
-use crate::message::Deployment;
+use crate::protocol::message::Deployment;
 use crate::task::World;
 
 /// What `Message::Parallelism` says about the deployment that follows.

@@ -9,12 +9,12 @@ use crate::common::limits::{BATCH_BYTES, CHANNELS_PER_STEP, RECORD_BYTES_MAX, ST
 use crate::effect::Effect;
 use crate::flow::chain::push::Pause;
 use crate::id::{ExecutorId, TaskId};
-use crate::message::{Item, Message};
+use crate::protocol::message::{Item, Message};
+use crate::protocol::wire::frame::PAYLOAD_BYTES_MAX;
 use crate::request::Place;
 use crate::task::error::TaskError;
 use crate::task::{StepOutcome, Task, World};
 use crate::time::{Duration, Time};
-use crate::wire::frame::PAYLOAD_BYTES_MAX;
 
 /// Why a task fails that emits a record which no link carries.
 const TOO_LARGE: &str = "it emitted a record of more than 64 MiB for a task in another process, \

@@ -9,4 +9,4 @@ pub mod operators;
 pub mod outputs;
 pub mod state;
 
-pub use crate::batch;
+pub use crate::protocol::batch;

@@ -18,16 +18,16 @@ use crate::app::{AppMaster, Failure, Outcome, QuarantineRequest};
 use crate::checkpoint::LogError;
 use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::common::limits::{GRACE, PROGRESS_EPOCHS, SUCCESSOR_INTERVAL};
-use crate::control::{
+use crate::effect::Effect;
+use crate::id::{AppId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId};
+use crate::protocol::control::{
     Address, AppOutcome, AppReport, AppSpec, ControlMessage, DesiredState, HealthMessage,
     LaunchOrder, Peer, Reason, Role,
 };
-use crate::effect::Effect;
-use crate::id::{AppId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId};
-use crate::link::handshake::{ConnectionPurpose, Refusal};
-use crate::link::{Link, LinkEvent};
-use crate::message::{Input, Message};
-use crate::metrics::{AppFigures, AuditFigures, ProcessFigures};
+use crate::protocol::link::handshake::{ConnectionPurpose, Refusal};
+use crate::protocol::link::{Link, LinkEvent};
+use crate::protocol::message::{Input, Message};
+use crate::protocol::metrics::{AppFigures, AuditFigures, ProcessFigures};
 use crate::request::{Level, Notice, Place};
 use crate::task::World;
 use crate::time::Time;

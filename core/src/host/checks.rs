@@ -12,13 +12,13 @@ use alloc::vec::Vec;
 use super::process::ProcessEffect;
 use super::sockets::{ConnectionEvent, SocketTable, write_effect};
 use crate::common::collect::CollectMap;
-use crate::control::health::{CHECK_TIMEOUT, brief};
-use crate::control::{Address, HealthMessage, Peer};
 use crate::id::{ConnectionId, NodeId, Token};
-use crate::link::handshake::ConnectionPurpose;
+use crate::protocol::control::health::{CHECK_TIMEOUT, brief};
+use crate::protocol::control::{Address, HealthMessage, Peer};
+use crate::protocol::link::handshake::ConnectionPurpose;
+use crate::protocol::wire::stream::kind;
 use crate::request::{StoreReply, StoreRequest};
 use crate::time::Time;
-use crate::wire::stream::kind;
 
 /// The bytes that a check sends: more than a jumbo frame holds.
 const CHECK_BYTES: usize = 10_000;

@@ -8,10 +8,10 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::app::QuarantineResult;
-use crate::control::{Address, ClientRequest, Reason, Reply};
 use crate::id::{Epoch, NodeId, RequestId};
-use crate::metrics::{AppFigures, ProcessFigures};
-use crate::tail::TailRecord;
+use crate::protocol::control::{Address, ClientRequest, Reason, Reply};
+use crate::protocol::metrics::{AppFigures, ProcessFigures};
+use crate::protocol::tail::TailRecord;
 use crate::task::QuarantineGroup;
 
 /// A command to a process.

@@ -8,9 +8,9 @@ use alloc::vec::Vec;
 
 use super::process::ProcessEffect;
 use crate::common::limits::{FIGURES_INTERVAL, STORE_BACKOFF_MAX};
-use crate::control::health::{AwaitedResource, COMPLAINT_AFTER, COMPLAINTS_MAX, brief};
-use crate::control::{Address, Complaint, Role};
 use crate::id::{ExecutorId, TaskId, Token};
+use crate::protocol::control::health::{AwaitedResource, COMPLAINT_AFTER, COMPLAINTS_MAX, brief};
+use crate::protocol::control::{Address, Complaint, Role};
 use crate::request::{IoRequest, Level, Notice, StoreReply, StoreRequest};
 use crate::time::{Duration, Time};
 

@@ -10,14 +10,14 @@ use super::sockets::{SocketTable, write_effect};
 use crate::common::limits::{
     CONTROL_QUEUE_MAX, CONTROL_QUEUED_BYTES_MAX, DIAL_BACKOFF, GRACE, PING_INTERVAL, SILENCE_MAX,
 };
-use crate::control::{Address, ControlMessage, Peer};
 use crate::id::ConnectionId;
-use crate::link::handshake::{ConnectionPurpose, Hello, PeerStanding};
+use crate::protocol::control::{Address, ControlMessage, Peer};
+use crate::protocol::link::handshake::{ConnectionPurpose, Hello, PeerStanding};
+use crate::protocol::wire::decode_message;
+use crate::protocol::wire::message::message_kind;
+use crate::protocol::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 use crate::request::{Level, Notice};
 use crate::time::Time;
-use crate::wire::decode_message;
-use crate::wire::message::message_kind;
-use crate::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 
 /// A connection that is open.
 #[derive(Debug)]

@@ -14,17 +14,17 @@ use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::sockets::{ConnectionEvent, LocalIdentity, SocketTable};
 use super::{Fault, Faults};
 use crate::common::limits::FIGURES_INTERVAL;
-use crate::control::health::COMPLAINTS_MAX;
-use crate::control::{Address, LaunchOrder, Peer, Role};
 use crate::effect::Effect;
 use crate::executor::{Activity, Executor, PreparedState, Program};
 use crate::id::{AppId, AppTerm, ConnectionId, ExecutorId, Incarnation, TaskId};
-use crate::link::handshake::{
+use crate::protocol::control::health::COMPLAINTS_MAX;
+use crate::protocol::control::{Address, LaunchOrder, Peer, Role};
+use crate::protocol::link::handshake::{
     AcceptRules, ConnectionPurpose, Hello, PeerStanding, Refusal, Welcome,
 };
-use crate::link::{Link, LinkEvent};
-use crate::message::{Input, Message};
-use crate::metrics::{ExecutorSample, ProcessFigures, Stopwatch};
+use crate::protocol::link::{Link, LinkEvent};
+use crate::protocol::message::{Input, Message};
+use crate::protocol::metrics::{ExecutorSample, ProcessFigures, Stopwatch};
 use crate::request::{Level, Notice, Place};
 use crate::task::World;
 use crate::time::Time;

@@ -5,8 +5,8 @@
 
 use alloc::string::String;
 
-use crate::control::Address;
 use crate::id::NodeId;
+use crate::protocol::control::Address;
 
 /// How the id of a node begins in a text.
 const PREFIX: &str = "node ";

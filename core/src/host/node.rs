@@ -12,13 +12,13 @@ use super::names::name_nodes;
 use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::requests::{DueRequest, NodeRequests};
 use super::sockets::{CloseCause, ConnectionEvent, LocalIdentity, SocketTable};
-use crate::control::{
-    Address, ClientRequest, ControlMessage, HealthMessage, Peer, Reply, Resources, VoteClaim,
-};
 use crate::id::{ConnectionId, Incarnation, NodeId};
 use crate::master::duties::WORKERS_MAX;
 use crate::master::quorum::Formation;
 use crate::master::{Master, MasterConfig, MasterEffect, MasterInput};
+use crate::protocol::control::{
+    Address, ClientRequest, ControlMessage, HealthMessage, Peer, Reply, Resources, VoteClaim,
+};
 use crate::scheduler::Scheduler;
 use crate::task::World;
 use crate::time::Time;

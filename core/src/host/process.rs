@@ -7,14 +7,14 @@
 use alloc::vec::Vec;
 
 pub use super::command::{Answer, Command};
-use crate::control::{Address, LaunchOrder, ProcessId, Reason};
 use crate::executor::Activity;
 use crate::id::{ConnectionId, NodeId, TaskId, Token};
+use crate::protocol::control::{Address, LaunchOrder, ProcessId, Reason};
+use crate::protocol::wire::frame::OutgoingFrame;
 pub use crate::request::{DiskReply, DiskRequest};
 use crate::request::{IoError, IoRequest, Notice, StoreReply, StoreRequest};
 use crate::task::World;
 use crate::time::Time;
-use crate::wire::frame::OutgoingFrame;
 
 /// The driver numbers connections that others have dialled, and sets this bit. A process numbers
 /// the connections that it dials itself, without this bit.

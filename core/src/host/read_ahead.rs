@@ -24,10 +24,10 @@ use crate::common::limits::{
     READ_AHEAD_BYTES_MIN, READ_AHEAD_LOOK_INTERVAL, READ_AHEAD_LOOK_MAX, READ_AHEAD_MAX,
     READ_AHEAD_OBJECTS_MAX, READ_AHEAD_ROUNDS_MAX,
 };
-use crate::control::{LaunchOrder, Role};
 use crate::executor::{PreparedState, Program};
 use crate::id::{AppTerm, LogNumber, TaskId, Token};
 use crate::master::duties::{START_PATIENCE, lowest_inherited_term};
+use crate::protocol::control::{LaunchOrder, Role};
 use crate::request::{StoreReply, StoreRequest};
 use crate::time::{Duration, Time};
 
@@ -332,9 +332,9 @@ mod tests {
     use super::*;
     use crate::checkpoint::record::{ClosedRecord, Fence, Identity};
     use crate::common::dag::{Graph, Processor};
-    use crate::control::{AppSpec, ProcessId};
     use crate::id::{AppId, Epoch, ExecutorId};
-    use crate::message::TaskSnapshot;
+    use crate::protocol::control::{AppSpec, ProcessId};
+    use crate::protocol::message::TaskSnapshot;
     use crate::task::{QuarantinePolicy, TaskOptions};
 
     /// What an executor reads ahead whose app uses the state folder of app 1.

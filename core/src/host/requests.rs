@@ -10,8 +10,8 @@ use alloc::vec::Vec;
 
 use super::process::{Answer, ProcessEffect};
 use crate::common::limits::{REQUEST_DEADLINE, REQUEST_RETRY, REQUEST_SILENCE, STALE_PATIENCE};
-use crate::control::{Address, ClientRequest, ClusterStatus, Reply};
 use crate::id::{NodeId, RequestId};
+use crate::protocol::control::{Address, ClientRequest, ClusterStatus, Reply};
 use crate::time::Time;
 
 /// The most requests that a node has open. It refuses further ones. People and programs send a few

@@ -7,14 +7,16 @@ use alloc::vec::Vec;
 
 use super::process::{ACCEPTED, ProcessEffect, ProcessInput};
 use crate::common::limits::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, REFUSALS_TOLD_MAX, STRANGERS_MAX};
-use crate::control::{Address, Peer};
 use crate::id::{AppTerm, ConnectionId};
-use crate::link::handshake::{AcceptRules, ConnectionPurpose, Hello, Refusal, VERSIONS, Welcome};
+use crate::protocol::control::{Address, Peer};
+use crate::protocol::link::handshake::{
+    AcceptRules, ConnectionPurpose, Hello, Refusal, VERSIONS, Welcome,
+};
+use crate::protocol::wire::decode_message;
+use crate::protocol::wire::message::message_kind;
+use crate::protocol::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 use crate::request::{Level, Notice};
 use crate::time::Time;
-use crate::wire::decode_message;
-use crate::wire::message::message_kind;
-use crate::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 
 /// Who this process is.
 #[derive(Clone, Copy, Debug)]

@@ -19,23 +19,23 @@ use crate::common::limits::{
     HANDSHAKE_TIMEOUT, HEARTBEAT_INTERVAL, MESSAGE_BYTES_MAX, PING_INTERVAL, SILENCE_MAX,
     STRANGERS_MAX,
 };
-use crate::control::{
-    Address, AppSpec, ClientRequest, ControlMessage, LaunchOrder, Peer, ProcessId, Role,
-};
 use crate::flow::chain::push::Unguarded;
 use crate::id::{
     AppId, AppTerm, Attempt, ConnectionId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId,
     RequestId, TaskId,
 };
-use crate::link::handshake::{
+use crate::protocol::control::{
+    Address, AppSpec, ClientRequest, ControlMessage, LaunchOrder, Peer, ProcessId, Role,
+};
+use crate::protocol::link::handshake::{
     AcceptRules, ConnectionPurpose, PeerStanding, Refusal, VERSIONS, Versions, Welcome,
 };
-use crate::message::{Deployment, Message, Partition, TaskDeployment};
+use crate::protocol::message::{Deployment, Message, Partition, TaskDeployment};
+use crate::protocol::wire::decode_message;
+use crate::protocol::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 use crate::request::IoError;
 use crate::task::World;
 use crate::time::{Duration, Time, WallTime};
-use crate::wire::decode_message;
-use crate::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 
 const A: Peer = Peer::Node(NodeId(1));
 const B: Peer = Peer::Node(NodeId(2));

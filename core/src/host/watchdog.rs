@@ -13,8 +13,8 @@ use super::control::ControlLines;
 use super::process::{Process, ProcessEffect, ProcessInput};
 use super::sockets::{ConnectionEvent, LocalIdentity, SocketTable};
 use crate::common::limits::{FILE_READ_MAX, HEARTBEAT_INTERVAL};
-use crate::control::{ControlMessage, LaunchOrder, Peer, Role};
 use crate::id::NodeId;
+use crate::protocol::control::{ControlMessage, LaunchOrder, Peer, Role};
 use crate::task::World;
 use crate::time::Time;
 

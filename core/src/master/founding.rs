@@ -12,8 +12,8 @@ use alloc::vec::Vec;
 
 use crate::common::collect::CollectMap;
 use crate::common::fault::{Fault, Faults};
-use crate::control::Address;
 use crate::id::NodeId;
+use crate::protocol::control::Address;
 use crate::time::Duration;
 
 /// Before a node creates a cluster, it listens to gossip for this long after its start. If it has

@@ -28,11 +28,11 @@ use quorum::{
 use state::State;
 
 use crate::common::fault::{Fault, Faults, NoFaults};
-use crate::control::{
+use crate::id::{Incarnation, MasterTerm, NodeId, RequestId, Token};
+use crate::protocol::control::{
     Address, AppOrders, AppReport, ClientRequest, ClusterStatus, ControlMessage, Peer, Reply,
     WorkerOrders, WorkerStatus,
 };
-use crate::id::{Incarnation, MasterTerm, NodeId, RequestId, Token};
 use crate::request::{DiskReply, DiskRequest, Notice};
 use crate::scheduler::Scheduler;
 use crate::time::{Duration, Time};

@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use super::{Candidate, PROCESSES_PER_WORKER_MAX, Request, covers};
-use crate::control::Resources;
+use crate::protocol::control::Resources;
 
 /// Why no worker can take one more process of the request. `holder` is the name of the request for
 /// which workers are reserved.

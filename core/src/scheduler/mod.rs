@@ -20,9 +20,9 @@ use core::cmp::Reverse;
 use core::fmt;
 
 #[doc(inline)]
-pub use crate::control::Resources;
-#[doc(inline)]
 pub use crate::id::{AppId, NodeId};
+#[doc(inline)]
+pub use crate::protocol::control::Resources;
 pub use strategies::{LocalityFirst, Pack, Spread};
 
 /// Most processes on a worker. Each is a process of the operating system with its own connections,

@@ -8,8 +8,8 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::{Answer, Candidate, Request, Scheduler, covers};
-use crate::control::Resources;
 use crate::id::{AppId, NodeId};
+use crate::protocol::control::Resources;
 
 fn place(workers: &[Candidate], requests: &[Request]) -> Vec<Answer> {
     Scheduler::default().place(workers.to_vec(), requests)

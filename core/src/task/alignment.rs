@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use crate::common::fault::{Fault, Faults};
 use crate::id::Epoch;
-use crate::message::EpochStart;
+use crate::protocol::message::EpochStart;
 use crate::time::WallTime;
 
 /// What sources say with a barrier.

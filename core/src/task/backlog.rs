@@ -7,7 +7,7 @@ use super::alignment::BarrierOrigin;
 use super::error::TaskError;
 use super::{Task, World};
 use crate::common::fault::Faults;
-use crate::message::EpochStart;
+use crate::protocol::message::EpochStart;
 
 impl<F: Faults> Task<F> {
     /// Lets a source send a barrier.

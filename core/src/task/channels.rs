@@ -8,7 +8,7 @@ use crate::common::fault::{Fault, Faults};
 use crate::common::limits::{BATCH_BYTES, BATCH_BYTES_MIN};
 use crate::flow::outputs::DelayBounds;
 use crate::id::ChannelId;
-use crate::message::Item;
+use crate::protocol::message::Item;
 use crate::time::Time;
 
 /// Each item counts as this many bytes besides its records, so that watermarks also end a time

@@ -15,7 +15,7 @@ use crate::flow::outputs::observer::preparing;
 use crate::flow::state::lsm::{Manifest, is_lsm};
 use crate::flow::state::{SnapshotError, SnapshotReader};
 use crate::id::{Epoch, Token};
-use crate::message::Message;
+use crate::protocol::message::Message;
 use crate::request::{IoError, IoErrorKind, Level, Notice, Place, StoreReply};
 use crate::time::{Duration, Time};
 

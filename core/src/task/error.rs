@@ -7,7 +7,7 @@ use super::{RunState, Task};
 use crate::common::fault::Faults;
 use crate::effect::Effect;
 use crate::flow::logic::{Logic, TaskInfo};
-use crate::message::{ErrorKind, Message};
+use crate::protocol::message::{ErrorKind, Message};
 use crate::request::{IoError, IoErrorKind, Place};
 
 /// Why a task has failed.

@@ -4,10 +4,10 @@ use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::batch::Batch;
 use crate::common::limits::{CHANNEL_WINDOW_BYTES, WAITING_ROOM_BYTES};
 use crate::id::ChannelId;
-use crate::message::{Barrier, Item};
+use crate::protocol::batch::Batch;
+use crate::protocol::message::{Barrier, Item};
 
 /// All input channels of a task. It serves them round-robin.
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@ use super::Task;
 use super::input::InputQueue;
 use crate::common::fault::{Fault, Faults, Rare};
 use crate::common::limits::{ASKED_BYTES_BEFORE_BARRIER_MAX, ASKED_BYTES_MAX, BARRIER_WAIT_MAX};
-use crate::message::Item;
+use crate::protocol::message::Item;
 use crate::time::Time;
 
 impl<F: Faults> Task<F> {

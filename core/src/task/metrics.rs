@@ -11,9 +11,9 @@ use crate::common::fault::Faults;
 use crate::effect::Effect;
 use crate::flow::chain::push::{Guard, guarded};
 use crate::flow::outputs::dead_letters::DeadLetters;
-use crate::metrics::Figures;
+use crate::protocol::metrics::Figures;
+use crate::protocol::tail::TailRecord;
 use crate::request::{Level, Notice};
-use crate::tail::TailRecord;
 use crate::time::{Duration, Time};
 
 /// Most metrics of its connector that a task reports: enough for the partitions of a topic, and few

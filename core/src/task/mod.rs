@@ -40,12 +40,12 @@ use crate::flow::chain::push::guarded;
 use crate::flow::logic::{Assignment, Cx, Logic, PollResult, TaskInfo, Work, retry};
 use crate::flow::outputs::observer::Observation;
 use crate::id::{ChannelId, Epoch, TaskId, Token};
-pub use crate::message::ReplayCounts;
-use crate::message::{EpochStart, Item, TaskDeployment};
-pub use crate::metrics::{Figures, LATENCY_BOUNDS, Latency};
+pub use crate::protocol::message::ReplayCounts;
+use crate::protocol::message::{EpochStart, Item, TaskDeployment};
+pub use crate::protocol::metrics::{Figures, LATENCY_BOUNDS, Latency};
 use crate::time::{EventTime, Time, WallTime};
 
-use crate::metrics::Stopwatch;
+use crate::protocol::metrics::Stopwatch;
 use alignment::{BarrierAlignment, BarrierOrigin};
 use drain::DrainResult;
 use error::TaskError;

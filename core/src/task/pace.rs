@@ -1,10 +1,10 @@
-//! A task's part in making sources wait for each other: see [`crate::pace`].
+//! A task's part in making sources wait for each other: see [`crate::protocol::pace`].
 
 use super::{RunState, StepOutcome, Task, World};
 use crate::common::fault::{Fault, Faults};
 use crate::common::limits::{PACE_INTERVAL, PACE_REPEAT, STATE_BYTES_PER_RECORD};
 use crate::flow::logic::PollResult;
-use crate::pace::{LeadLimit, SourceClock, SourceStanding};
+use crate::protocol::pace::{LeadLimit, SourceClock, SourceStanding};
 use crate::time::{Duration, EventTime, Time};
 
 /// What a source task keeps for that.
@@ -73,7 +73,7 @@ impl<F: Faults> Task<F> {
             && self.logic.source_clock() != self.pace.reported
     }
 
-    /// Takes the parts of a [`FollowOrder`](crate::pace::FollowOrder) that are about this source.
+    /// Takes the parts of a [`FollowOrder`](crate::protocol::pace::FollowOrder) that are about this source.
     pub(crate) fn follow(&mut self, report_every: Option<Duration>, target: Option<EventTime>) {
         self.pace.report_every = report_every;
         if let Some(at) = target.filter(|_| target != self.pace.target) {

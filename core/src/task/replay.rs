@@ -16,7 +16,7 @@ use crate::effect::Effect;
 use crate::flow::chain::push::{Quarantined, ReplayOutcome};
 use crate::flow::outputs::layouts::Layouts;
 use crate::id::{Epoch, Token};
-use crate::message::{Message, ReplayCounts, Replayed};
+use crate::protocol::message::{Message, ReplayCounts, Replayed};
 use crate::request::{Place, StoreReply};
 use crate::time::Time;
 

@@ -6,7 +6,7 @@ use super::{RunState, Task};
 use crate::common::fault::Faults;
 use crate::effect::Effect;
 use crate::id::{AppTerm, Epoch};
-use crate::message::{Message, TaskPhase, TaskReport};
+use crate::protocol::message::{Message, TaskPhase, TaskReport};
 use crate::request::Place;
 use crate::time::{Duration, Time, seconds};
 

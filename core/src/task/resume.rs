@@ -14,7 +14,7 @@ use crate::flow::logic::{Logic, TaskInfo};
 use crate::flow::outputs::Outputs;
 use crate::flow::state::LastObjects;
 use crate::id::{Attempt, ChannelId, Epoch, TaskId};
-use crate::message::Message;
+use crate::protocol::message::Message;
 use crate::request::Place;
 use crate::time::Time;
 

@@ -8,11 +8,11 @@ use alloc::vec::Vec;
 
 use super::error::TaskError;
 use super::{StepOutcome, Task, World};
-use crate::batch::Batch;
 use crate::common::dag::TABLE_INPUT;
 use crate::common::fault::{Fault, Faults};
 use crate::id::{Attempt, Epoch};
-use crate::message::Item;
+use crate::protocol::batch::Batch;
+use crate::protocol::message::Item;
 use crate::time::EventTime;
 
 impl<F: Faults> Task<F> {

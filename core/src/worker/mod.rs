@@ -21,10 +21,10 @@ use core::marker::PhantomData;
 pub use self::start::exit_without_input;
 use crate::common::fault::{Fault, Faults, NoFaults};
 use crate::common::limits::HEARTBEAT_INTERVAL;
-use crate::control::{
+use crate::id::{Incarnation, MasterTerm, NodeId};
+use crate::protocol::control::{
     Address, LaunchOrder, ProcessId, ProcessState, Reason, Resources, WorkerOrders, WorkerReport,
 };
-use crate::id::{Incarnation, MasterTerm, NodeId};
 use crate::request::{Level, Notice};
 use crate::scheduler::PROCESSES_PER_WORKER_MAX;
 use crate::time::{Duration, Time};

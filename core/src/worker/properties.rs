@@ -11,7 +11,7 @@ use super::tests::{config, executor, orders};
 use super::{Worker, WorkerEffect, WorkerInput};
 use crate::common::fault::{Fault, Faults, NoFaults};
 use crate::common::limits::HEARTBEAT_INTERVAL;
-use crate::control::{Address, ProcessId, ProcessState};
+use crate::protocol::control::{Address, ProcessId, ProcessState};
 use crate::time::{Duration, Time};
 
 const PROCESSES: u32 = 4;

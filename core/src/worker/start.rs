@@ -5,9 +5,9 @@ use core::fmt::Display;
 use alloc::string::ToString as _;
 
 use crate::common::limits::TERMS_PER_APP;
-use crate::control::Reason;
 use crate::effect::{IoErrorKind, StoreReply};
 use crate::id::AppTerm;
+use crate::protocol::control::Reason;
 
 /// The reason with which the app master of this term exits, so that the masters start
 /// another one. None if it ends the app instead. `list_log` lists the commit log, if that matters.

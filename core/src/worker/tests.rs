@@ -2,8 +2,8 @@ use alloc::string::ToString;
 use alloc::vec;
 
 use super::*;
-use crate::control::{AppSpec, Role};
 use crate::id::{AppId, AppTerm, ExecutorId};
+use crate::protocol::control::{AppSpec, Role};
 
 const MASTER: NodeId = NodeId(9);
 
@@ -284,8 +284,8 @@ fn executors_go_on_under_the_name_of_the_version_that_takes_them_over() {
 
 #[test]
 fn an_app_waits_for_a_server_that_refuses_it_and_not_for_a_missing_file() {
-    use crate::control::ReasonKind::{Other, Outage};
     use crate::effect::{IoErrorKind, StoreReply};
+    use crate::protocol::control::ReasonKind::{Other, Outage};
 
     for (term, error, records, exit) in [
         (1, IoErrorKind::NotFound, 0, Some(Other)),

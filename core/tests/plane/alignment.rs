@@ -4,7 +4,7 @@ use gear_core::api::{Operator, OperatorContext};
 use gear_core::common::dag::Partitioner;
 use gear_core::dsl::{App, GraphBuilder, Settings};
 use gear_core::id::Epoch;
-use gear_core::message::{Barrier, EpochStart, Item};
+use gear_core::protocol::message::{Barrier, EpochStart, Item};
 use gear_core::time::{EventTime, WallTime};
 use proptest::collection::vec;
 use proptest::prelude::*;

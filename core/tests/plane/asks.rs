@@ -7,7 +7,7 @@ use gear_core::api::DeadLetter;
 use gear_core::common::limits::ASKED_BYTES_MAX;
 use gear_core::dsl::Stream;
 use gear_core::effect::{Answering, IoRequest, Question};
-use gear_core::message::Item;
+use gear_core::protocol::message::Item;
 use gear_core::task::StepOutcome;
 use gear_core::time::{Duration, millis, seconds};
 

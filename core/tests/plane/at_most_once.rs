@@ -11,7 +11,7 @@ use gear_core::executor::Program;
 use gear_core::flow::chain::push::Meta;
 use gear_core::flow::operators::window::Window;
 use gear_core::id::Epoch;
-use gear_core::message::{EpochStart, Item, Partition};
+use gear_core::protocol::message::{EpochStart, Item, Partition};
 use gear_core::time::{Duration, EventTime, WallTime, seconds};
 
 use crate::early;

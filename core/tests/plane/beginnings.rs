@@ -11,7 +11,7 @@ use gear_core::dsl::{App, Content, Settings};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
-use gear_core::message::{EpochStart, Item, Partition, Pending};
+use gear_core::protocol::message::{EpochStart, Item, Partition, Pending};
 use gear_core::time::{Duration, EventTime, hours};
 
 use crate::rig::{Plane, Restore, drain};

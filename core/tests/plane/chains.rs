@@ -6,7 +6,7 @@ use gear_core::api::{Process, ProcessContext, Record, States, ValueState, Window
 use gear_core::common::limits::{SNAPSHOT_CHAIN_MAX, STORE_BACKOFF_MAX, SUCCESSOR_PATIENCE};
 use gear_core::dsl::{Stream, Tumbling};
 use gear_core::id::Epoch;
-use gear_core::message::{Barrier, EpochStart, Item};
+use gear_core::protocol::message::{Barrier, EpochStart, Item};
 use gear_core::time::{Duration, EventTime, WallTime};
 
 use crate::rig::{Plane, Rig, drain, restore};

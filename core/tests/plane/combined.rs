@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use gear_core::api::{Ref, Window};
 use gear_core::common::dag::{PartError, part};
 use gear_core::dsl::{Sliding, Stream, TimeWindows, Tumbling};
-use gear_core::message::Item;
+use gear_core::protocol::message::Item;
 use gear_core::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;

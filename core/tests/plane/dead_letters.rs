@@ -5,7 +5,7 @@ use gear_core::clock::Watermarks;
 use gear_core::common::dag::Partitioner;
 use gear_core::dsl::{App, GraphBuilder, JobError, Settings, Stream};
 use gear_core::flow::chain::push::Quarantined;
-use gear_core::message::Replayed;
+use gear_core::protocol::message::Replayed;
 use gear_core::task::{ReplayCounts, encode_quarantine};
 use gear_core::time::EventTime;
 use proptest::collection::vec;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gear_core::api::key::KeyArena;
 use gear_core::api::{Key, Malformed, Record};
 use gear_core::dsl::Stream;
-use gear_core::message::Item;
+use gear_core::protocol::message::Item;
 use gear_core::time::{Duration, WallTime};
 use proptest::collection::vec;
 use proptest::prelude::*;

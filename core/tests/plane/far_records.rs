@@ -12,7 +12,7 @@ use gear_core::dsl::{App, Settings};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
-use gear_core::message::{EpochStart, Item, Partition, TaskSnapshot};
+use gear_core::protocol::message::{EpochStart, Item, Partition, TaskSnapshot};
 use gear_core::time::{Duration, EventTime, Time, WallTime, hours, seconds};
 
 use crate::rig::{Plane, Restore, Rig, drain};

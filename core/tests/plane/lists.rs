@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use gear_core::api::{Either, Owned, Window};
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, AsOf, Session, Settings, Stream, Tumbling, Within};
-use gear_core::message::TaskSnapshot;
+use gear_core::protocol::message::TaskSnapshot;
 use gear_core::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -11,14 +11,14 @@ use gear_core::api::{Record, Ref};
 use gear_core::common::limits::{
     BATCH_BYTES, CHANNEL_WINDOW_BYTES, KEY_GROUPS_DEFAULT, WAITING_ROOM_BYTES,
 };
-use gear_core::control::Address;
 use gear_core::dsl::{App, Job, Settings, Stream};
 use gear_core::effect::{Effect, IoError, Place};
 use gear_core::executor::{Activity, Executor, Program};
 use gear_core::flow::batch::Batch;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{AppTerm, Attempt, Epoch, ExecutorId, TaskId};
-use gear_core::message::{
+use gear_core::protocol::control::Address;
+use gear_core::protocol::message::{
     Deployment, EpochStart, Input, Item, Message, Partition, Pending, TaskDeployment,
 };
 use gear_core::task::World;

@@ -3,7 +3,7 @@
 use gear_core::api::sink::ObjectRef;
 use gear_core::dsl::{Stream, Tumbling};
 use gear_core::flow::operators::window::Window;
-use gear_core::message::TaskSnapshot;
+use gear_core::protocol::message::TaskSnapshot;
 use gear_core::time::{Duration, EventTime, WallTime, minutes};
 
 use crate::processes::{Obeys, Order, plane, said};

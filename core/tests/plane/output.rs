@@ -9,7 +9,7 @@ use gear_core::api::sink::{
 use gear_core::effect::{Blob, IoError, IoErrorKind, IoRequest};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
-use gear_core::message::{ObjectRef, Pending};
+use gear_core::protocol::message::{ObjectRef, Pending};
 use gear_core::task::StepOutcome;
 use gear_core::time::{Duration, Time};
 

@@ -7,7 +7,7 @@ use gear_core::api::{ListState, MapState, Process, ProcessContext, States, Value
 use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Settings, Stream};
 use gear_core::id::Epoch;
-use gear_core::message::{Barrier, EpochStart, Item};
+use gear_core::protocol::message::{Barrier, EpochStart, Item};
 use gear_core::time::{EventTime, WallTime};
 use proptest::collection::vec;
 use proptest::prelude::*;

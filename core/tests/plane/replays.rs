@@ -5,7 +5,7 @@ use std::cell::Cell;
 use gear_core::api::{Process, ProcessContext, States};
 use gear_core::dsl::Stream;
 use gear_core::flow::chain::push::Quarantined;
-use gear_core::message::Replayed;
+use gear_core::protocol::message::Replayed;
 use gear_core::task::{QuarantineGroup, ReplayCounts, encode_quarantine};
 use gear_core::time::{EventTime, seconds};
 

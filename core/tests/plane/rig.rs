@@ -22,7 +22,7 @@ use gear_core::flow::chain::push::{Guard, Meta, Quarantined};
 use gear_core::flow::logic::TaskInfo;
 use gear_core::flow::outputs::{OutputEdge, Outputs};
 use gear_core::id::{Attempt, ChannelId, Epoch, TaskId, Token};
-use gear_core::message::{
+use gear_core::protocol::message::{
     Barrier, EpochStart, ErrorKind, Item, Message, Partition, Pending, TaskDeployment, TaskSnapshot,
 };
 use gear_core::task::{

@@ -2,7 +2,7 @@
 
 use gear_core::api::key::{Key, key_group, task_of_group};
 use gear_core::dsl::Stream;
-use gear_core::message::Item;
+use gear_core::protocol::message::Item;
 use proptest::collection::vec;
 use proptest::prelude::*;
 

@@ -7,7 +7,7 @@ use gear_core::clock::Watermarks;
 use gear_core::dsl::{App, Settings};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
-use gear_core::message::{Item, Partition};
+use gear_core::protocol::message::{Item, Partition};
 use gear_core::time::{EventTime, Time, millis, seconds};
 
 use crate::rig::{Plane, Restore, Rig, drain};

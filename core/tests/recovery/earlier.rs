@@ -8,7 +8,7 @@ use gear_core::checkpoint::record::{ClosedRecord, EpochRecord, Identity, Record,
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::effect::IoError;
 use gear_core::id::{AppTerm, Epoch, LogNumber};
-use gear_core::message::TaskSnapshot;
+use gear_core::protocol::message::TaskSnapshot;
 use gear_core::time::WallTime;
 
 use crate::job::{Numbers, Reader, epochs};

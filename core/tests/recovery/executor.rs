@@ -16,7 +16,7 @@ use gear_core::flow::batch::Batch;
 use gear_core::flow::chain::push::{Guard, Pause};
 use gear_core::host::NoFaults;
 use gear_core::id::{AppTerm, Attempt, ChannelId, Epoch, ExecutorId, ProcessorId, TaskId, Token};
-use gear_core::message::{
+use gear_core::protocol::message::{
     Barrier, Deployment, EpochStart, Input, Item, Message, Partition, TaskDeployment, TaskPhase,
     TaskReport,
 };

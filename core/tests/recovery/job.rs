@@ -14,7 +14,7 @@ use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use gear_core::executor::Program;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
-use gear_core::message::{Partition, Pending};
+use gear_core::protocol::message::{Partition, Pending};
 use gear_core::task::{QuarantinePolicy, TaskOptions};
 use gear_core::time::{Duration, EventTime};
 

@@ -109,7 +109,7 @@ pub(crate) fn fault<F: Faults>(
         11 if cluster.random.below(3) == 0 => {
             cluster.stop_wished = true;
             let leader = cluster.leader();
-            cluster.hear(leader, gear_core::message::Input::Stop);
+            cluster.hear(leader, gear_core::protocol::message::Input::Stop);
         }
         _ => {}
     }

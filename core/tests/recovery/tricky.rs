@@ -4,7 +4,7 @@ use gear_core::app::{Outcome, Stage};
 use gear_core::checkpoint::record::Record;
 use gear_core::host::NoFaults;
 use gear_core::id::Epoch;
-use gear_core::message::Input;
+use gear_core::protocol::message::Input;
 
 use crate::cluster::{Cluster, Who};
 use crate::job::{Numbers, expected, visible};

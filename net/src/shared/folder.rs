@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use gear_core::control::Address;
+use gear_core::protocol::control::Address;
 use rustix::process::geteuid;
 use tokio::net::{UnixListener, UnixStream};
 

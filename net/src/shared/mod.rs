@@ -17,7 +17,7 @@ mod system;
 
 use std::io;
 
-use gear_core::control::Address;
+use gear_core::protocol::control::Address;
 
 pub use folder::Folder;
 pub use halves::{SharedRead, SharedWrite};

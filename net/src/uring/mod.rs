@@ -23,8 +23,8 @@ use std::net::{Shutdown, TcpStream};
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use gear_core::control::Address;
-use gear_core::wire::frame::OutgoingFrame;
+use gear_core::protocol::control::Address;
+use gear_core::protocol::wire::frame::OutgoingFrame;
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use tokio::io::unix::AsyncFd;
 

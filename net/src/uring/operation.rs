@@ -7,7 +7,7 @@ use std::mem::{take, zeroed};
 use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 
-use gear_core::wire::frame::OutgoingFrame;
+use gear_core::protocol::wire::frame::OutgoingFrame;
 use io_uring::{opcode, squeue, types};
 
 use crate::halves::{FRAMES_MAX, behind};

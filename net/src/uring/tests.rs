@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gear_core::wire::frame::HEADER_BYTES;
+use gear_core::protocol::wire::frame::HEADER_BYTES;
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{sleep, timeout};
 

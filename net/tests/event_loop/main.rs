@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use drivers::{Machine, drivers};
 use gear_core::common::limits::BATCH_BYTES;
-use gear_core::control::Address;
 use gear_core::effect::{Answering, Blob, IoRequest, Question, StoreReply, StoreRequest};
 use gear_core::host::process::{ACCEPTED, DiskReply, DiskRequest, ProcessEffect, ProcessInput};
 use gear_core::id::{ConnectionId, ProcessorId, TaskId, Token};
+use gear_core::protocol::control::Address;
+use gear_core::protocol::wire::frame::{HEADER_BYTES, OutgoingFrame};
 use gear_core::request::Service;
 use gear_core::time::{Time, millis};
-use gear_core::wire::frame::{HEADER_BYTES, OutgoingFrame};
 use gear_net::tcp::Tcp;
 use gear_net::{EventLoop, Limits, Listener, Transport};
 use scripted::Scripted;

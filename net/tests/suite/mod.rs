@@ -1,6 +1,6 @@
 //! Runs the conformance suite with both sides on one thread.
 
-use gear_core::control::Address;
+use gear_core::protocol::control::Address;
 use gear_net::conformance::{self, CASES, Case};
 use gear_net::{Listener, Transport};
 

@@ -1,5 +1,5 @@
 //! The last records of a sink as JSON.
-use gear_core::tail::TailRecord;
+use gear_core::protocol::tail::TailRecord;
 use serde::{Deserialize, Serialize};
 
 use super::activity::moment;

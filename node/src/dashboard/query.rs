@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use gear_core::common::dag::Edge;
 use gear_core::id::AppId;
-use gear_core::metrics::AppFigures;
+use gear_core::protocol::metrics::AppFigures;
 use serde::Serialize;
 
 use super::activity::{AppLive, AppMetrics, AppWhy, Recorder, TaskInfo};

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser};
 use gear_connectors::os::is_unread;
 use gear_core::common::dag::{explain_dot, explain_text};
-use gear_core::control::ExecutorRange;
 use gear_core::dsl::{App, Job, Settings};
+use gear_core::protocol::control::ExecutorRange;
 
 use crate::job::capture::CaptureOptions;
 use crate::job::embedded::{self, Arguments, VaryingOption};

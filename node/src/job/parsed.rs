@@ -8,10 +8,10 @@ use gear_connectors::driver::Registry;
 use gear_core::app::{AppPlan, Placement};
 use gear_core::common::collect::CollectMap;
 use gear_core::common::dag::{fit_to_range, scale};
-use gear_core::control::ExecutorRange;
 use gear_core::dsl::{Job, Settings};
 use gear_core::executor::Program;
 use gear_core::id::ProcessorId;
+use gear_core::protocol::control::ExecutorRange;
 
 use crate::job::capture::CaptureOptions;
 use crate::job::embedded::{self, Arguments};

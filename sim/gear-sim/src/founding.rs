@@ -9,9 +9,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::control::Address;
 use gear_core::id::NodeId;
 use gear_core::master::founding::{Candidate, FoundingStep, GossipedNode, Membership, next_step};
+use gear_core::protocol::control::Address;
 use gear_core::time::{Duration, Time};
 
 use crate::random::{Part, Random};

@@ -9,7 +9,7 @@ use gear_core::dsl::App;
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
-use gear_core::message::{Partition, Pending};
+use gear_core::protocol::message::{Partition, Pending};
 use gear_core::time::{EventTime, Time};
 use hdrhistogram::Histogram;
 

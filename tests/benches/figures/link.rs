@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use gear_core::common::limits::BATCH_BYTES;
-use gear_core::control::Peer;
 use gear_core::flow::batch::Batch;
 use gear_core::id::{AppId, Attempt, ChannelId, ExecutorId};
-use gear_core::link::{Link, LinkConfig, LinkEvent};
-use gear_core::message::{Item, Message};
+use gear_core::protocol::control::Peer;
+use gear_core::protocol::link::{Link, LinkConfig, LinkEvent};
+use gear_core::protocol::message::{Item, Message};
 use gear_core::time::Time;
 
 use crate::jobs;

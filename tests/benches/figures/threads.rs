@@ -8,7 +8,7 @@ use gear_core::api::{Files, Ref};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
-use gear_core::message::{Partition, Pending};
+use gear_core::protocol::message::{Partition, Pending};
 use gear_core::time::EventTime;
 
 use crate::jobs::{self, How, Watch};

@@ -14,7 +14,7 @@ use clap::Parser;
 use gear_connectors::kafka::{self, KafkaSource, Whole};
 use gear_connectors::os::OsFiles;
 use gear_core::api::source::{Advance, Source as _, SourceConnector as _, SourceContext};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::{Time, WallTime};
 use gear_tests::kafka::{Broker, consumer, fill};
 use rdkafka::config::ClientConfig;

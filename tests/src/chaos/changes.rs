@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use gear_core::control::{ClientRequest, Reply};
+use gear_core::protocol::control::{ClientRequest, Reply};
 
 use super::measure::{Bench, Figure, GOES_ON, MASTERS, Output, PATIENCE, PAUSE};
 

@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use gear_core::control::AppOutcome;
 use gear_core::id::AppId;
+use gear_core::protocol::control::AppOutcome;
 
 use super::job::{self, Options};
 use crate::cluster::Cluster;

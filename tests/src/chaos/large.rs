@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use gear_core::control::{AppOutcome, AppStatus, ClientRequest, Reply};
+use gear_core::protocol::control::{AppOutcome, AppStatus, ClientRequest, Reply};
 
 use crate::cluster::{Cluster, kill};
 

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
-use gear_core::control::{AppStatus, ProcessState};
 use gear_core::id::AppId;
+use gear_core::protocol::control::{AppStatus, ProcessState};
 use tempfile::TempDir;
 
 use super::job::{self, Options};

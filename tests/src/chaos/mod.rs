@@ -16,7 +16,7 @@ mod world;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use gear_core::control::AppOutcome;
+use gear_core::protocol::control::AppOutcome;
 
 pub use endless::Endless;
 pub use report::Report;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use gear_core::control::{AppOutcome, AppStatus};
+use gear_core::protocol::control::{AppOutcome, AppStatus};
 
 use super::job::Options;
 use super::plan::{Fault, Step};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use gear_core::control::{AppOutcome, ClientRequest, DesiredState, Reply};
+use gear_core::protocol::control::{AppOutcome, ClientRequest, DesiredState, Reply};
 use gear_tests::cluster::{self, Cluster};
 use gear_tests::gaps;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use gear_core::control::{AppOutcome, ClientRequest, DesiredState, Reply};
+use gear_core::protocol::control::{AppOutcome, ClientRequest, DesiredState, Reply};
 use gear_tests::cluster::{self, Cluster};
 use gear_tests::history::rows;
 

@@ -7,11 +7,11 @@ use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use gear_core::control::{AppOutcome, Peer};
 use gear_core::id::NodeId;
-use gear_core::link::handshake::{ConnectionPurpose, Hello, Refusal, VERSIONS, Versions};
-use gear_core::wire::decode_message;
-use gear_core::wire::stream::{Decoder, WireEntry, encode_entry, kind};
+use gear_core::protocol::control::{AppOutcome, Peer};
+use gear_core::protocol::link::handshake::{ConnectionPurpose, Hello, Refusal, VERSIONS, Versions};
+use gear_core::protocol::wire::decode_message;
+use gear_core::protocol::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 use gear_tests::cluster::Cluster;
 use gear_tests::process::{Dice, Room};
 use gear_tests::{rest, words};
@@ -141,7 +141,7 @@ fn a_length_of_four_gigabytes_is_not_believed() {
     for _ in 0..20 {
         // A message, and a frame of records. Only their heads are sent.
         assert!(answer(listens, b"M\xff\xff\xff\xff").is_empty());
-        let mut frame = vec![gear_core::wire::frame::MAGIC];
+        let mut frame = vec![gear_core::protocol::wire::frame::MAGIC];
         frame.extend_from_slice(&[0xff; 64]);
         assert!(answer(listens, &frame).is_empty());
     }

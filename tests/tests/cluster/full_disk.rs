@@ -6,8 +6,8 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use gear_core::control::{AppOutcome, AppSpec, ClientRequest, Reply, Resources};
 use gear_core::id::{AppId, Epoch};
+use gear_core::protocol::control::{AppOutcome, AppSpec, ClientRequest, Reply, Resources};
 use gear_tests::chaos::Endless;
 use gear_tests::chaos::job::Options;
 use gear_tests::cluster::Cluster;

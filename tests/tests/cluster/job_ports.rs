@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::path::Path;
 
-use gear_core::control::AppOutcome;
+use gear_core::protocol::control::AppOutcome;
 use gear_tests::cluster::{Cluster, free_address};
 use gear_tests::process::Room;
 use gear_tests::rest;

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use gear_core::control::{AppOutcome, ClientRequest};
 use gear_core::id::AppId;
+use gear_core::protocol::control::{AppOutcome, ClientRequest};
 use gear_tests::chaos::Endless;
 use gear_tests::chaos::job::{self, Options};
 use gear_tests::cluster::{Cluster, is_running, kill};

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use gear_core::control::{ClientRequest, ClusterStatus, Reply};
 use gear_core::id::Epoch;
+use gear_core::protocol::control::{ClientRequest, ClusterStatus, Reply};
 use gear_tests::chaos::Endless;
 use gear_tests::chaos::job::Options;
 use gear_tests::cluster::{Cluster, is_running};

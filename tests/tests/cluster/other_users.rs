@@ -9,9 +9,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use gear_core::control::{Peer, ProcessState};
-use gear_core::link::handshake::{ConnectionPurpose, Hello, VERSIONS};
-use gear_core::wire::stream::{encode_entry, kind};
+use gear_core::protocol::control::{Peer, ProcessState};
+use gear_core::protocol::link::handshake::{ConnectionPurpose, Hello, VERSIONS};
+use gear_core::protocol::wire::stream::{encode_entry, kind};
 use gear_tests::cluster::{Cluster, free_address};
 use gear_tests::process::Room;
 use gear_tests::rest;

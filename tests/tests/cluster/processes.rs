@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use gear_core::control::AppOutcome;
 use gear_core::id::AppId;
+use gear_core::protocol::control::AppOutcome;
 use gear_tests::chaos::Endless;
 use gear_tests::cluster::{self, Cluster};
 use gear_tests::process::{Room, Running};

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use gear_core::control::AppOutcome;
+use gear_core::protocol::control::AppOutcome;
 use gear_tests::cluster::{Cluster, kill};
 use gear_tests::{rest, words};
 

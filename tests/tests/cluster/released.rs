@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use gear_core::control::{AppOutcome, ClientRequest, Reply};
 use gear_core::id::AppId;
+use gear_core::protocol::control::{AppOutcome, ClientRequest, Reply};
 use gear_tests::cluster::Cluster;
 use gear_tests::released::{LATER_RELEASES, corrected};
 use gear_tests::rest;

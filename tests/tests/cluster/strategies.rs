@@ -1,6 +1,6 @@
 //! A cluster whose nodes are a user's own program, with a scheduling strategy of its own.
 
-use gear_core::control::{ClientRequest, Reply};
+use gear_core::protocol::control::{ClientRequest, Reply};
 use gear_tests::cluster::Cluster;
 use gear_tests::process::Room;
 use gear_tests::words;

@@ -7,9 +7,9 @@ use std::io::Write;
 use std::ops::RangeInclusive;
 use std::process::Command;
 
-use gear_core::link::handshake::{Hello, Refusal, Welcome};
-use gear_core::wire::message::HEADER_BYTES;
-use gear_core::wire::{decode_message, encode_message};
+use gear_core::protocol::link::handshake::{Hello, Refusal, Welcome};
+use gear_core::protocol::wire::message::HEADER_BYTES;
+use gear_core::protocol::wire::{decode_message, encode_message};
 use gear_tests::process::Room;
 use gear_tests::released::{LATER_RELEASES, RELEASES_WITH_FILES, SECOND, corrected};
 use serde::Serialize;

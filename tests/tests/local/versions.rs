@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-use gear_core::link::handshake::VERSIONS;
+use gear_core::protocol::link::handshake::VERSIONS;
 use gear_tests::{repository_files, root};
 
 /// The version, and the digest of the definitions that belong to it.
@@ -88,7 +88,7 @@ fn the_version_of_what_is_said_is_raised_with_its_definitions() {
     assert!(
         found == DIGESTED,
         "the types that processes exchange or store have changed: a stored type needs a migration, \
-         and a released protocol the next number (see VERSIONS in core/src/link/handshake.rs); \
+         and a released protocol the next number (see VERSIONS in core/src/protocol/link/handshake.rs); \
          then DIGESTED here is {found:#x?} instead of {DIGESTED:#x?}"
     );
 }

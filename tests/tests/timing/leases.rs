@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use gear_core::control::AppOutcome;
 use gear_core::id::AppId;
+use gear_core::protocol::control::AppOutcome;
 use gear_tests::chaos::Endless;
 use gear_tests::cluster::Cluster;
 use gear_tests::rest;

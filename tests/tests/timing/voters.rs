@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
 
-use gear_core::control::{ClientRequest, Reply};
+use gear_core::protocol::control::{ClientRequest, Reply};
 use gear_tests::chaos::job::Options;
 use gear_tests::cluster::Cluster;
 use gear_tests::process::{Ended, Room};

@@ -13,7 +13,7 @@ use gear_core::api::{Files, Record};
 use gear_core::effect::{IoError, IoRequest};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 
 use super::FilesSink;
 use super::writer::{FilesWriter, Protocol, complete};

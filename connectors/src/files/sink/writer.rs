@@ -18,7 +18,7 @@ use gear_core::api::{Files, Record};
 use gear_core::effect::{IoError, IoRequest};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch, Token};
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 use gear_core::time::WallTime;
 
 use super::at_most_once::Direct;

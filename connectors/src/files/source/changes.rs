@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::api::{FileInfo, Files};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::WallTime;
 
 use super::position::identity_in;

@@ -7,7 +7,7 @@ use std::marker::PhantomData;
 use gear_core::api::source::{EarlierPlace, SourceConnector, TimeOrder};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::{Time, WallTime};
 
 use super::changes::{added, changes};

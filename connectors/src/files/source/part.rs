@@ -8,7 +8,7 @@ use std::fmt;
 
 use gear_core::api::Files;
 use gear_core::api::source::ARRIVALS;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 
 use super::position::{
     discovery_position, parse_discovery_name, restore_discovery, restore_split, restore_tail,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use gear_core::api::source::{ARRIVALS, WHOLE_SOURCE, growing, grows};
 use gear_core::common::collect::CollectMap;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 
 use super::split::Split;
 use crate::files::follow::discovery::{DiscoveredFiles, Follower, IDENTITY_MIN, UNKNOWN};

@@ -8,7 +8,7 @@
 use gear_core::api::source::{Advance, Probed, Source, SourceContext};
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::flow::chain::push::Meta;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::EventTime;
 
 use super::part::Part;

@@ -12,7 +12,7 @@ use gear_core::api::source::{
     Advance, ConnectorFigure, Probed, ReadOrder, Samples, Source, SourceContext,
 };
 use gear_core::flow::chain::push::Meta;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::{EventTime, WallTime};
 
 use super::fill::Filler;

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::common::collect::CollectMap;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 
 use super::part::Part;
 use super::position::{

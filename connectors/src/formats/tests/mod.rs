@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use gear_core::api::Owned;
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::{Time, WallTime, seconds};
 
 use crate::model::ModelDisk;

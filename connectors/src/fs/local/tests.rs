@@ -272,7 +272,7 @@ fn a_file_is_known_by_what_the_second_release_has_saved_on_any_machine() {
 #[test]
 fn only_the_file_source_sees_portable_identities() {
     use gear_core::api::source::{Advance, Source as _, SourceConnector as _, SourceContext};
-    use gear_core::message::Partition;
+    use gear_core::protocol::message::Partition;
     use gear_core::time::Time;
 
     let folder = tempfile::tempdir().unwrap();
@@ -400,7 +400,7 @@ fn a_second_name_of_a_file_is_not_read() {
 /// Reads all lines of a source whose files are those of this machine.
 fn lines(patterns: &[String]) -> Vec<String> {
     use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
-    use gear_core::message::Partition;
+    use gear_core::protocol::message::Partition;
     use gear_core::time::{Time, WallTime};
     let connector = crate::files::source(patterns);
     let mut files = LocalFiles::default();
@@ -538,7 +538,7 @@ fn a_followed_file_does_not_wait_for_a_silent_pipe() {
     use std::os::fd::AsRawFd as _;
 
     use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
-    use gear_core::message::Partition;
+    use gear_core::protocol::message::Partition;
     use gear_core::time::Time;
     let folder = tempfile::tempdir().unwrap();
     let path = text(folder.path(), "log");

@@ -28,7 +28,7 @@ use gear_core::api::sink::{
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
-use gear_core::message::{ObjectRef, Pending};
+use gear_core::protocol::message::{ObjectRef, Pending};
 use gear_core::request::Service;
 
 use client::{Client, Fill};

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use gear_core::message::ObjectRef;
+use gear_core::protocol::message::ObjectRef;
 use gear_core::time::Time;
 
 use super::mark::{Mark, SinkProgress};

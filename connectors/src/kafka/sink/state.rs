@@ -1,6 +1,6 @@
 //! The state that a Kafka sink saves in an epoch's record.
 
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 use serde::{Deserialize, Serialize};
 
 use crate::versioned;

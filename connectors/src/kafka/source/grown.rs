@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use gear_core::api::Files;
 use gear_core::effect::{IoError, IoErrorKind};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 
 use super::position::{PartitionName, read_up_to};
 use super::{Plan, consumers};

@@ -22,7 +22,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use gear_core::api::driver::Driver;
 use gear_core::api::{Files, SourceConnector};
 use gear_core::effect::{IoError, IoErrorKind};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::{Duration, EventTime, WallTime};
 
 #[cfg(feature = "json")]

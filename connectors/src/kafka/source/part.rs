@@ -1,6 +1,6 @@
 //! The partitions of a task, and their state.
 
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::Time;
 
 use super::REPORT_EVERY_MS;

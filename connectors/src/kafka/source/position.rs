@@ -1,7 +1,7 @@
 //! The partitions of a Kafka source by name, and their saved positions.
 
 use gear_core::api::source::{growing, grows};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use serde::{Deserialize, Serialize};
 
 use super::migrate;

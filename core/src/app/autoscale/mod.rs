@@ -26,10 +26,10 @@ use super::master::{AppMaster, notice};
 use crate::checkpoint::plan::AppPlan;
 use crate::common::backoff::Backoff;
 use crate::common::fault::{Fault, Faults};
-use crate::control::{AppSpec, Decision, Demand, ExecutorRange, ScalingAllowance};
 use crate::effect::Effect;
 use crate::id::{Attempt, ExecutorId, ProcessorId};
-use crate::metrics::ProcessFigures;
+use crate::protocol::control::{AppSpec, Decision, Demand, ExecutorRange, ScalingAllowance};
+use crate::protocol::metrics::ProcessFigures;
 use crate::request::Level;
 use crate::time::{Duration, Time, seconds};
 

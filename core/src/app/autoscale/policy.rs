@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::load::{InputLoad, LoadSample};
 use super::reason::{Bottleneck, ScalingReason};
 use crate::common::fault::{Fault, Faults};
-use crate::control::ExecutorRange;
+use crate::protocol::control::ExecutorRange;
 
 /// The share of its time for which the busiest executor should work.
 const BUSY_TARGET: f64 = 0.7;

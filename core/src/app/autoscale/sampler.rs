@@ -15,9 +15,9 @@ use crate::checkpoint::plan::{AppPlan, ProcessorPlan};
 use crate::common::dag::Partitioner;
 use crate::common::fault::{Fault, Faults};
 use crate::id::{ExecutorId, ProcessorId, TaskId};
-use crate::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, REQUESTS_BUSY, WAITING_RECORDS};
-use crate::metrics::{ExecutorSample, STATE_WAITED};
-use crate::metrics::{ProcessFigures, RESPONSE_TIME, SERVICE_SILENCE, TaskFigures};
+use crate::protocol::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, REQUESTS_BUSY, WAITING_RECORDS};
+use crate::protocol::metrics::{ExecutorSample, STATE_WAITED};
+use crate::protocol::metrics::{ProcessFigures, RESPONSE_TIME, SERVICE_SILENCE, TaskFigures};
 use crate::time::Time;
 
 /// A source is behind if it waits for input for less than this share of the time.

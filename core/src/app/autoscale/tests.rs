@@ -11,7 +11,7 @@ use super::load::{InputLoad, LoadSample, ParallelismLimit, ProcessorLoad};
 use super::policy::ScalingPolicy;
 use super::reason::Bottleneck;
 use crate::common::fault::{Fault, Faults, NoFaults};
-use crate::control::ExecutorRange;
+use crate::protocol::control::ExecutorRange;
 use crate::time::{Time, seconds};
 
 /// Records a second that one executor processes.

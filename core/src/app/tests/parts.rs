@@ -6,9 +6,9 @@ use alloc::string::ToString;
 use super::scale::{ALONE, COUNT, Led, OUT, READ, joined, tasks};
 use crate::app::Outcome;
 use crate::app::plan::AppPlan;
-use crate::control::Address;
 use crate::id::{AppTerm, Epoch, ExecutorId, TaskId};
-use crate::message::{Input, Message};
+use crate::protocol::control::Address;
+use crate::protocol::message::{Input, Message};
 use crate::request::Place;
 
 /// An app that has stopped with epoch 3, and has left its two executors to the next version.

@@ -3,7 +3,7 @@
 use super::world::{Seen, World, plan};
 use crate::app::Outcome;
 use crate::id::AppTerm;
-use crate::message::Input;
+use crate::protocol::message::Input;
 
 const SEEDS: u64 = 100;
 const STEPS: usize = 2_500;

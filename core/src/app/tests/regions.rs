@@ -14,11 +14,11 @@ use crate::checkpoint::log::LogError;
 use crate::checkpoint::plan::{AppPlan, Placement};
 use crate::checkpoint::record::{Record, number_of};
 use crate::common::limits::{EPOCH_INTERVAL_DEFAULT, PROGRESS_EPOCHS};
-use crate::control::Address;
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, TaskId};
-use crate::message::{ErrorKind, Input, Message, TaskPhase, TaskReport, TaskSnapshot};
-use crate::metrics::Stage;
+use crate::protocol::control::Address;
+use crate::protocol::message::{ErrorKind, Input, Message, TaskPhase, TaskReport, TaskSnapshot};
+use crate::protocol::metrics::Stage;
 use crate::request::{Place, StoreReply};
 use crate::time::{Time, seconds};
 

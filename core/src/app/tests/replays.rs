@@ -12,7 +12,7 @@ use crate::app::{QuarantineRequest, QuarantineResult};
 use crate::common::limits::REPLAY_DEADLINE;
 use crate::flow::chain::push::Quarantined;
 use crate::id::{AppTerm, Epoch, TaskId};
-use crate::message::{Input, Message, ReplayCounts, Replayed, TaskSnapshot};
+use crate::protocol::message::{Input, Message, ReplayCounts, Replayed, TaskSnapshot};
 use crate::request::Place;
 use crate::task::{QuarantineGroup, decode_quarantine, encode_quarantine};
 

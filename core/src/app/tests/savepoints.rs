@@ -12,7 +12,7 @@ use crate::checkpoint::savepoint::SavepointError;
 use crate::checkpoint::savepoint::of_ended_app;
 use crate::common::limits::SAVEPOINT_DEADLINE;
 use crate::id::{AppTerm, Epoch, LogNumber};
-use crate::metrics::Stage;
+use crate::protocol::metrics::Stage;
 
 /// A world whose tasks never end by themselves, with an app master that has committed epochs.
 fn running() -> (World, usize) {
@@ -121,7 +121,7 @@ fn a_savepoint_for_which_no_epoch_commits_is_given_up_in_time() {
 fn an_app_that_ends_first_says_so() {
     let (mut world, node) = running();
     world.make_savepoint(node, 5, "never");
-    world.hear(node, crate::message::Input::Stop);
+    world.hear(node, crate::protocol::message::Input::Stop);
     assert!(matches!(world.finish(node), Outcome::Stopped { .. }));
     match made(&mut world, node) {
         Ok(epoch) => assert!(world.store.contains_key("savepoints/never/record"), "{epoch}"),
@@ -133,7 +133,7 @@ fn an_app_that_ends_first_says_so() {
 fn a_savepoint_of_a_stopped_app_keeps_the_epoch_at_which_it_stopped() {
     let (mut world, node) = running();
     make(&mut world, node, "before").expect("it is made");
-    world.hear(node, crate::message::Input::Stop);
+    world.hear(node, crate::protocol::message::Input::Stop);
     let Outcome::Stopped { epoch: Some(stopped) } = world.finish(node) else { panic!("a stop") };
     assert_eq!(world.history().closed, Some(stopped), "all output is visible");
     assert_eq!(of_ended_app::tests::run(&mut world.store, "last"), Ok(stopped));

@@ -16,10 +16,10 @@ use crate::checkpoint::record::{
     AttemptRecord, EpochRecord, Record, TaskKey, number_of, object_name,
 };
 use crate::common::dag::{Edge, Graph, Kind, Partitioner, Processor};
-use crate::control::{Address, AppSpec, Reason};
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, LogNumber, ProcessorId, TaskId};
-use crate::message::{
+use crate::protocol::control::{Address, AppSpec, Reason};
+use crate::protocol::message::{
     Deployment, ErrorKind, Input, Message, Partition, PausedTask, TaskPhase, TaskReport,
     TaskSnapshot,
 };

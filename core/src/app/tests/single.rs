@@ -10,8 +10,8 @@ use crate::checkpoint::plan::{AppPlan, Guarantee};
 use crate::checkpoint::record::object_name;
 use crate::common::dag::{Edge, Partitioner};
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, LogNumber, ProcessorId, TaskId};
-use crate::message::{Input, Message};
-use crate::metrics::Stage;
+use crate::protocol::message::{Input, Message};
+use crate::protocol::metrics::Stage;
 use crate::request::Place;
 use crate::time::seconds;
 
@@ -83,7 +83,7 @@ fn without_an_interval_only_the_last_epoch_is_taken() {
             task: task(processor, index),
             attempt: Attempt::before(AppTerm(1)).next(),
             after: Epoch(0),
-            snapshot: crate::message::TaskSnapshot::default(),
+            snapshot: crate::protocol::message::TaskSnapshot::default(),
         },
     };
     for (processor, index) in [(0, 0), (0, 1), (1, 0), (2, 0)] {

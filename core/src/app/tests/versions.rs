@@ -9,9 +9,9 @@ use crate::app::plan::AppPlan;
 use crate::app::{AppTimer, Outcome};
 use crate::checkpoint::record::{EpochRecord, Record};
 use crate::common::limits::TERMS_PER_APP;
-use crate::control::{Address, FoundEpoch};
 use crate::id::{AppTerm, Epoch, ExecutorId, TaskId};
-use crate::message::{Input, QuarantineCount};
+use crate::protocol::control::{Address, FoundEpoch};
+use crate::protocol::message::{Input, QuarantineCount};
 use crate::request::FirstAnswer;
 use crate::time::{Duration, Time, millis, seconds};
 

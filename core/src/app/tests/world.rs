@@ -16,7 +16,9 @@ use crate::common::limits::EPOCHS_RETAINED;
 use crate::common::random::Random;
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, ProcessorId, TaskId, Token};
-use crate::message::{Deployment, EpochStart, Input, Message, TaskDeployment, TaskSnapshot};
+use crate::protocol::message::{
+    Deployment, EpochStart, Input, Message, TaskDeployment, TaskSnapshot,
+};
 use crate::request::{Place, StoreReply, StoreRequest};
 use crate::time::{Duration, Time, seconds};
 

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use super::{Coordinator, CoordinatorStep, TaskProgress, UnfinishedTasks};
 use crate::id::{ProcessorId, TaskId};
-use crate::message::EpochStart;
+use crate::protocol::message::EpochStart;
 use crate::time::Time;
 
 impl Coordinator {

@@ -21,7 +21,7 @@ use crate::api::sink::ObjectRef;
 use crate::common::collect::CollectMap;
 use crate::common::limits::{EPOCH_INTERVAL_DEFAULT, EPOCHS_UNCOMMITTED_MAX, LAST_EPOCH_WAIT};
 use crate::id::{Epoch, TaskId};
-use crate::message::{EpochStart, TaskSnapshot};
+use crate::protocol::message::{EpochStart, TaskSnapshot};
 use crate::time::{Duration, Time};
 
 use sinks::SinkAcks;

@@ -131,7 +131,7 @@ pub(crate) mod tests {
     use crate::api::sink::ObjectRef;
     use crate::checkpoint::record::{EpochRecord, TaskKey};
     use crate::id::AppTerm;
-    use crate::message::TaskSnapshot;
+    use crate::protocol::message::TaskSnapshot;
 
     type Store = BTreeMap<String, Vec<u8>>;
 

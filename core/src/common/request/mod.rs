@@ -77,7 +77,7 @@ impl fmt::Debug for Blob {
 
 /// A request to the checkpoint store. Names are relative to the app's folder, with `/` as the
 /// separator. A name that begins with `/` is relative to the whole store, and can only be read.
-/// There, [`crate::control::AppSpec::state`] is the name of an app's folder.
+/// There, [`crate::protocol::control::AppSpec::state`] is the name of an app's folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreRequest {
     /// Write an object whose name no one else uses. It is durable when the store answers.

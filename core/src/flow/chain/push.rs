@@ -9,11 +9,11 @@ use core::sync::atomic::{AtomicBool, Ordering};
 pub use crate::api::record::Meta;
 use crate::api::record::{Record, type_name};
 use crate::api::table::TableCopy;
-use crate::batch::Batch;
 use crate::clock::PartitionClocks;
 use crate::flow::outputs::Outputs;
 use crate::id::TaskId;
-use crate::metrics::own::OwnMetrics;
+use crate::protocol::batch::Batch;
+use crate::protocol::metrics::own::OwnMetrics;
 use crate::request::BlockingRanges;
 use crate::time::{EventTime, Time};
 

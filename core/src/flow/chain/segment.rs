@@ -5,11 +5,11 @@ use core::marker::PhantomData;
 
 use crate::api::record::{Meta, Record};
 use crate::api::table::TableCopy;
-use crate::batch::Batch;
 use crate::common::limits::RECORDS_PER_SLICE;
 use crate::flow::chain::push::{Guard, Push, Quarantined, ReplayOutcome};
 use crate::flow::logic::{Assignment, Cx, Logic, SnapshotOrder, SnapshotOutline, Work};
 use crate::flow::outputs::Outputs;
+use crate::protocol::batch::Batch;
 
 /// A chain and the loop in front of it.
 pub(crate) struct ChainSegment<T, P> {

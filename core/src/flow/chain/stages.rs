@@ -9,12 +9,12 @@ use arrayvec::ArrayVec;
 
 use crate::api::either::Either;
 use crate::api::record::{Meta, Owned, Record, encoded};
-use crate::batch::{Batch, inlined};
 use crate::clock::PartitionClocks;
 use crate::flow::chain::push::{
     Guard, Push, Quarantined, REPLAYED, ReplayOutcome, enter_here, guarded,
 };
 use crate::flow::outputs::Outputs;
+use crate::protocol::batch::{Batch, inlined};
 use crate::time::EventTime;
 
 /// The methods that every stage passes on unchanged.

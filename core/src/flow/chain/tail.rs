@@ -8,10 +8,10 @@ use core::marker::PhantomData;
 use crate::api::either::Either;
 use crate::api::key::{Key, key_group, task_of_group};
 use crate::api::record::{Meta, Owned, Record, Ref};
-use crate::batch::Batch;
 use crate::clock::PartitionClocks;
 use crate::flow::chain::push::{Guard, Push, Quarantined, ReplayOutcome, enter_here, guarded};
 use crate::flow::outputs::Outputs;
+use crate::protocol::batch::Batch;
 
 /// The name of a tail in the quarantine. That of the operator in front of it follows.
 pub(crate) const EXCHANGE: &str = "exchange after ";

@@ -15,7 +15,6 @@ use crate::api::record::Record;
 use crate::api::sink::{Answered, IoQueue, ObjectRef, Pending, Waiting, describe};
 use crate::api::source::{ConnectorFigure, Partition};
 use crate::api::table::TableCopy;
-use crate::batch::Batch;
 use crate::common::fault::Fault;
 use crate::flow::chain::push::{Guard, Quarantined, ReplayOutcome, guarded, view_of};
 use crate::flow::outputs::Outputs;
@@ -23,9 +22,10 @@ use crate::flow::outputs::observer::Observation;
 use crate::flow::state::pages::Paging;
 use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter};
 use crate::id::{Attempt, Epoch, TaskId, Token};
-use crate::pace::{LeadLimit, SourceClock, SourceStanding};
+use crate::protocol::batch::Batch;
+use crate::protocol::pace::{LeadLimit, SourceClock, SourceStanding};
+use crate::protocol::tail::TailRecord;
 use crate::request::IoError;
-use crate::tail::TailRecord;
 use crate::time::{Duration, EventTime, Time, WallTime};
 
 /// What an operator can use while it runs.
@@ -470,7 +470,7 @@ pub struct Assignment {
     pub pending: Vec<Pending>,
     /// Records that were read up to the restored epoch.
     pub records: u64,
-    /// As [`TaskDeployment::in_any_order`](crate::message::TaskDeployment::in_any_order).
+    /// As [`TaskDeployment::in_any_order`](crate::protocol::message::TaskDeployment::in_any_order).
     pub in_any_order: bool,
     /// A seeded bug of a source: its watermark follows each record.
     pub follows_any_jump: bool,

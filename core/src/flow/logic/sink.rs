@@ -12,9 +12,9 @@ use crate::flow::chain::push::{Guard, Quarantined, ReplayOutcome, guarded};
 use crate::flow::logic::{Assignment, Cx, Logic, SnapshotOrder, SnapshotOutline, Work, run_alone};
 use crate::flow::outputs::Outputs;
 use crate::id::{Epoch, Token};
+use crate::protocol::tail::{OutputTail, TailRecord};
 use crate::request::IoError;
 use crate::stand_in::{AnyWriter, NewWriter, SourceOrStandIn};
-use crate::tail::{OutputTail, TailRecord};
 
 /// A sink's outstanding writes may take this fraction of its memory, and at least this many bytes.
 const OUTSTANDING_PARTS: usize = 4;

@@ -24,7 +24,6 @@ pub(crate) use self::delay::{DelayBounds, ReaderKind};
 use self::layouts::Layouts;
 use self::observer::TestHooks;
 use crate::api::record::{Meta, Record};
-use crate::batch::{Batch, Mark};
 use crate::common::dag::Partitioner;
 use crate::common::limits::{
     BATCH_BYTES, BATCH_BYTES_MIN, CHANNEL_WINDOW_BYTES, CHANNEL_WINDOW_BYTES_MAX,
@@ -33,7 +32,8 @@ use crate::common::limits::{
 use crate::flow::chain::push::{Pause, Quarantined};
 use crate::flow::outputs::dead_letters::DeadLetterLog;
 use crate::id::ChannelId;
-use crate::message::{Barrier, EpochStart, Item};
+use crate::protocol::batch::{Batch, Mark};
+use crate::protocol::message::{Barrier, EpochStart, Item};
 use crate::time::{EventTime, Time, WallTime};
 
 /// One edge of an output port. A port has one edge that chooses a channel for each record, or any

@@ -1,7 +1,7 @@
 //! Other channels for a task that continues while its readers are replaced.
 
 use super::{OutputLane, Outputs};
-use crate::message::Item;
+use crate::protocol::message::Item;
 
 impl Outputs {
     /// True if nothing was sent since the last barrier, and nothing waits to be sent.

@@ -145,7 +145,7 @@ mod tests {
     use crate::common::dag::Partitioner;
     use crate::common::limits::{BATCH_BYTES, CHANNEL_IN_FLIGHT_TARGET};
     use crate::flow::outputs::OutputEdge;
-    use crate::message::Item;
+    use crate::protocol::message::Item;
     use crate::time::EventTime;
 
     /// What a task sends to its only reader before it has to wait, by batch.

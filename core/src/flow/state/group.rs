@@ -10,7 +10,7 @@ use super::newest::LastInserted;
 use crate::api::key::{Key, KeyArena};
 use crate::api::record::Malformed;
 use crate::api::state::State;
-use crate::batch::prefetch;
+use crate::protocol::batch::prefetch;
 
 /// Entries in a chunk, the unit of a snapshot's scan.
 pub(super) const CHUNK: usize = 64;

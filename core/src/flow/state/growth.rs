@@ -104,7 +104,7 @@ impl State for EncodedValue {
     #[inline]
     fn prefetch_heap(&self) {
         for at in [0, self.bytes.len() / 2, self.bytes.len()] {
-            crate::batch::prefetch::for_reading(self.bytes.as_ptr().wrapping_add(at));
+            crate::protocol::batch::prefetch::for_reading(self.bytes.as_ptr().wrapping_add(at));
         }
     }
 

@@ -8,7 +8,7 @@ use core::mem;
 
 use hashbrown::HashTable;
 
-use crate::batch::prefetch;
+use crate::protocol::batch::prefetch;
 
 /// Entries below this slot are near: a line has the bits for them. With 1,024 groups, that is
 /// enough for a billion keys. A look-up of any other entry waits for memory four times in a row.

@@ -9,11 +9,11 @@ use super::autoscaling::ScalingLog;
 use super::versions::handover::awaits_executors;
 use super::{COMMITTED_INTERVAL, LeaderView, StateChange, WorkerReports};
 use crate::common::collect::CollectMap;
-use crate::control::{AppOutcome, AppReport, Demand, FoundEpoch, ProcessId, Role};
 use crate::crdt::{Max, Register};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId};
 use crate::master::MasterEffect;
 use crate::master::state::{App, State};
+use crate::protocol::control::{AppOutcome, AppReport, Demand, FoundEpoch, ProcessId, Role};
 use crate::request::{Level, Notice};
 use crate::time::Time;
 

@@ -14,12 +14,12 @@ use super::versions::prepare::runs_on;
 use super::versions::room::FreeRoom;
 use super::{LeaderMemory, LeaderView, RecentFailures, StateChange};
 use crate::common::fault::{Fault, Faults};
-use crate::control::{
+use crate::id::{AppId, AppTerm, ExecutorId};
+use crate::master::state::{App, Assignment, State};
+use crate::protocol::control::{
     AutoscaledApp, AutoscalingStatus, Decision, Demand, DesiredState, ProcessId, RemovalReason,
     Resources, Role,
 };
-use crate::id::{AppId, AppTerm, ExecutorId};
-use crate::master::state::{App, Assignment, State};
 use crate::scheduler::{Request, covers, difference};
 use crate::time::Time;
 

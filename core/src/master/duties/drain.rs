@@ -15,9 +15,9 @@ use super::supervision::ProcessFate;
 use super::versions::prepare::{early, runs_on};
 use super::versions::room::FreeRoom;
 use super::{LeaderView, StateChange, WaitReasons, WorkerReports};
-use crate::control::{DesiredState, ProcessId, RemovalReason, Role};
 use crate::id::{AppId, ExecutorId, NodeId};
 use crate::master::state::{App, AppMasterRecord, Assignment, WorkerIncarnation};
+use crate::protocol::control::{DesiredState, ProcessId, RemovalReason, Role};
 
 /// Moves one process. It does nothing if this change already concerns an app, because that may
 /// need the same room.

@@ -4,8 +4,8 @@
 use alloc::collections::{BTreeMap, VecDeque};
 
 use super::workers::WORKERS_MAX;
-use crate::control::{AppSpec, Role};
 use crate::id::NodeId;
+use crate::protocol::control::{AppSpec, Role};
 
 /// For how many jobs this is remembered, the latest ones. Lost executors of earlier jobs are
 /// replaced without it.

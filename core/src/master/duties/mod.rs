@@ -54,13 +54,13 @@ use super::quorum::UpdateNumber;
 use super::state::{App, AppMasterRecord, Assignment, State};
 use crate::common::fault::Faults;
 use crate::common::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
-use crate::control::{
-    AppReport, ControlMessage, HealthMessage, Peer, ProcessId, RemovalReason, Reply,
-    ScalingAllowance, WorkerReport,
-};
 use crate::crdt::{Lattice as _, Max, Register, Stamp};
 use crate::id::{AppId, ExecutorId, MasterTerm, NodeId, RequestId};
 use crate::master::{MasterEffect, reply};
+use crate::protocol::control::{
+    AppReport, ControlMessage, HealthMessage, Peer, ProcessId, RemovalReason, Reply,
+    ScalingAllowance, WorkerReport,
+};
 use crate::request::{Level, Notice};
 use crate::scheduler::Scheduler;
 use crate::time::{Duration, Time};

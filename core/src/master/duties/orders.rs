@@ -10,13 +10,13 @@ use super::versions::prepare::runs_on;
 use super::versions::update::is_new_version;
 use super::{AppReports, WaitReasons, WorkerReports};
 use crate::common::collect::CollectMap;
-use crate::control::{
-    AppOrders, ControlMessage, DesiredState, Grant, LaunchOrder, Peer, ProcessId, ProcessState,
-    Role, ScalingAllowance, WorkerOrders,
-};
 use crate::id::{AppId, AppTerm, ExecutorId, MasterTerm, NodeId};
 use crate::master::MasterEffect;
 use crate::master::state::{App, State, WorkerIncarnation};
+use crate::protocol::control::{
+    AppOrders, ControlMessage, DesiredState, Grant, LaunchOrder, Peer, ProcessId, ProcessState,
+    Role, ScalingAllowance, WorkerOrders,
+};
 
 /// The orders of a leader.
 #[derive(Clone, Debug, Default)]

@@ -9,9 +9,9 @@ use super::supervision::backoff;
 use super::versions::prepare::{early, runs_on};
 use super::versions::room::FreeRoom;
 use super::{InputLocality, LeaderView, RecentFailures, StateChange, WaitReasons};
-use crate::control::{ProcessId, Role};
 use crate::id::{AppId, AppTerm, ExecutorId, NodeId};
 use crate::master::state::{App, AppMasterRecord, Assignment};
+use crate::protocol::control::{ProcessId, Role};
 use crate::scheduler::{Answer, Request};
 
 /// Why an app waits until the leader has tried to place its processes.

@@ -19,9 +19,9 @@ use super::versions::room::FreeRoom;
 use super::{LeaderView, StateChange, WaitReasons};
 use crate::common::collect::CollectMap;
 use crate::common::fault::NoFaults;
-use crate::control::{DesiredState, ProcessId, Role, ScalingAllowance};
 use crate::id::{AppId, ExecutorId, NodeId};
 use crate::master::state::App;
+use crate::protocol::control::{DesiredState, ProcessId, Role, ScalingAllowance};
 use crate::scheduler::{Request, covers, sum};
 use crate::time::{Duration, Time, seconds};
 

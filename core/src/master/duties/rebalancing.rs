@@ -14,9 +14,9 @@ use super::versions::room::FreeRoom;
 use super::{LeaderView, RecentFailures, StateChange};
 use crate::common::collect::CollectMap;
 use crate::common::fault::{Faults, Rare};
-use crate::control::{DesiredState, JobArguments, ProcessId, Role};
 use crate::id::{AppId, Epoch, Incarnation, NodeId};
 use crate::master::state::App;
+use crate::protocol::control::{DesiredState, JobArguments, ProcessId, Role};
 use crate::scheduler::{Candidate, Spread, Strategy as _};
 use crate::time::{Duration, Time, seconds};
 

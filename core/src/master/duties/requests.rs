@@ -15,11 +15,13 @@ use super::{LeaderMemory, LeaderView, StateChange, VersionIndex, WorkerReports};
 use crate::common::fault::{Fault, Faults};
 use crate::common::limits::EXECUTORS_PER_APP_MAX;
 use crate::common::limits::GRACE;
-use crate::control::{AppOutcome, AppSpec, ClientRequest, DesiredState, JobArguments, Peer, Reply};
 use crate::crdt::{Lattice, Max, Register, Removable};
 use crate::id::{AppId, AppTerm, MasterTerm, NodeId, RequestId};
 use crate::master::state::{App, AppMasterRecord, Assignment, State, Submission};
 use crate::master::{MasterEffect, reply};
+use crate::protocol::control::{
+    AppOutcome, AppSpec, ClientRequest, DesiredState, JobArguments, Peer, Reply,
+};
 use crate::request::Level;
 use crate::scheduler::Scheduler;
 use crate::time::Time;

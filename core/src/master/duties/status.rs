@@ -8,11 +8,11 @@ use alloc::vec::Vec;
 use super::{AppReports, LeaderMemory, orders};
 use crate::common::collect::CollectMap;
 use crate::common::fault::Faults;
-use crate::control::{
-    AppStatus, Grant, HealthStatus, ProcessId, ProcessState, Resources, Role, WorkerStatus,
-};
 use crate::id::{AppId, NodeId};
 use crate::master::state::{App, State};
+use crate::protocol::control::{
+    AppStatus, Grant, HealthStatus, ProcessId, ProcessState, Resources, Role, WorkerStatus,
+};
 use crate::scheduler::sum;
 use crate::time::Time;
 

@@ -26,10 +26,12 @@ use crate::common::backoff::Backoff;
 use crate::common::fault::{Fault, Faults, Rare};
 use crate::common::limits::{GRACE, RESTARTS_MAX};
 use crate::common::progress::ProgressMark;
-use crate::control::{AppOutcome, DesiredState, ProcessId, ProcessState, Reason, ReasonKind, Role};
 use crate::crdt::Register;
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId};
 use crate::master::state::{App, AppMasterRecord, Assignment, State};
+use crate::protocol::control::{
+    AppOutcome, DesiredState, ProcessId, ProcessState, Reason, ReasonKind, Role,
+};
 use crate::request::Level;
 use crate::time::{Duration, Time, seconds};
 

@@ -12,8 +12,8 @@ use super::voters::{Voter, VoterIdentity, Voters};
 use super::{ElectionState, LEASE_MARGIN, Quorum, QuorumEffect, VotersError};
 use crate::common::fault::{Fault, Faults};
 use crate::common::limits::LEADER_LEASE;
-use crate::control::Address;
 use crate::id::{Incarnation, NodeId};
+use crate::protocol::control::Address;
 use crate::request::{Level, Notice};
 use crate::time::{Duration, Time};
 

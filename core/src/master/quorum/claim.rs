@@ -10,8 +10,8 @@ use super::voters::{VOTERS_MAX, Voter, VoterIdentity};
 use super::{ElectionState, Quorum, QuorumEffect, VotersError};
 use crate::common::fault::Faults;
 use crate::common::limits::LEADER_LEASE;
-use crate::control::VoteClaim;
 use crate::id::NodeId;
+use crate::protocol::control::VoteClaim;
 use crate::time::Time;
 
 /// The voters after a claim. Those that it does not name leave when all that it names vote.

@@ -20,8 +20,8 @@ use crate::common::fault::{Fault, Faults, Rare};
 use crate::common::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
 use crate::crdt::Lattice;
 use crate::id::{MasterTerm, NodeId};
+use crate::protocol::wire::message::decode_message;
 use crate::time::{Duration, Time, millis};
-use crate::wire::message::decode_message;
 
 /// What a candidate has received.
 #[derive(Debug)]

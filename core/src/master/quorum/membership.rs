@@ -11,9 +11,9 @@ use super::voters::{VOTERS_MAX, Voter, Voters};
 use super::{DiskIdentity, DiskStanding, ElectionState, Quorum, QuorumContent, QuorumEffect};
 use crate::common::fault::{Fault, Faults};
 use crate::common::limits::HEARTBEAT_INTERVAL;
-use crate::control::Address;
 use crate::crdt::{Register, Stamp};
 use crate::id::{Incarnation, NodeId};
+use crate::protocol::control::Address;
 use crate::request::{Level, Notice};
 use crate::time::Time;
 

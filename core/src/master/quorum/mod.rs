@@ -39,11 +39,11 @@ pub use voters::{VOTERS_MAX, Voter, Voters};
 use crate::common::fault::{Fault, Faults};
 use crate::common::limits::LEADER_LEASE;
 use crate::common::random::Random;
-use crate::control::Address;
-pub use crate::control::Position;
-pub(crate) use crate::control::{QuorumContent, QuorumMessage};
 use crate::crdt::{Register, Stamp};
 use crate::id::{Incarnation, MasterTerm, NodeId, Token};
+use crate::protocol::control::Address;
+pub use crate::protocol::control::Position;
+pub(crate) use crate::protocol::control::{QuorumContent, QuorumMessage};
 use crate::request::{DiskReply, DiskRequest, Level, Notice};
 use crate::time::{Duration, Time};
 

@@ -10,8 +10,8 @@ use super::replicated::{KIND_BODY, KIND_DELTA, Replicated, ReplicatedBody, State
 use super::{ElectionState, Position, Quorum, QuorumContent, QuorumEffect, TERM_MAX};
 use crate::common::fault::Faults;
 use crate::id::{MasterTerm, NodeId};
+use crate::protocol::wire::message::decode_message;
 use crate::time::Time;
-use crate::wire::message::decode_message;
 
 /// The leader puts this into each message, and a follower repeats it in its acknowledgement.
 #[derive(Clone, Copy, Debug)]

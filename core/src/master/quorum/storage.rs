@@ -23,8 +23,8 @@ use super::replicated::{Replicated, ReplicatedBody};
 use super::voters::Voters;
 use crate::crdt::Register;
 use crate::id::{Incarnation, MasterTerm, NodeId, Token};
+use crate::protocol::wire::message::{HEADER_BYTES, decode_message, encode_message, message_kind};
 use crate::request::DiskRequest;
-use crate::wire::message::{HEADER_BYTES, decode_message, encode_message, message_kind};
 
 /// All names of the quorum's entries begin with this. A process may have other entries on the same
 /// disk.

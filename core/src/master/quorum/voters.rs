@@ -5,8 +5,8 @@ use alloc::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::common::collect::CollectMap;
-use crate::control::Address;
 use crate::id::{Incarnation, NodeId};
+use crate::protocol::control::Address;
 
 /// Most voters of a cluster. Each update waits for a majority of them.
 pub const VOTERS_MAX: usize = 9;

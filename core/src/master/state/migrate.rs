@@ -10,11 +10,11 @@ use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{App, AppMasterRecord, Assignment, State, Submission, WorkerIncarnation, WorkerRecord};
-use crate::control::{
-    AppOutcome, AppSpec, DesiredState, Reason, ReasonKind, ReplacedPart, Resources,
-};
 use crate::crdt::{Lattice as _, Map, Max, Numbered, Register, Removable};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId, RequestId};
+use crate::protocol::control::{
+    AppOutcome, AppSpec, DesiredState, Reason, ReasonKind, ReplacedPart, Resources,
+};
 
 #[derive(Deserialize)]
 struct StateV1 {

@@ -15,11 +15,11 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::quorum::Replicated;
-use crate::control::{
-    Address, AppOutcome, AppSpec, DesiredState, ProcessId, Reason, Resources, Role,
-};
 use crate::crdt::{Lattice, Map, Max, Numbered, Register, Removable};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, Incarnation, NodeId, RequestId};
+use crate::protocol::control::{
+    Address, AppOutcome, AppSpec, DesiredState, ProcessId, Reason, Resources, Role,
+};
 
 /// Number of parts into which the apps are divided on disk. Even with the most apps allowed, each
 /// part contains few of them, so an update of one app writes little.

@@ -8,11 +8,11 @@ use core::fmt::Debug;
 use super::updates::{Cluster, SECOND};
 use super::world::{World, executor, spec};
 use crate::common::fault::{Fault, Faults, NoFaults};
-use crate::control::{
+use crate::id::{AppId, ExecutorId, NodeId};
+use crate::protocol::control::{
     AppSpec, AutoscalingStatus, ClientRequest, Decision, Demand, DesiredState, Reply,
 };
-use crate::control::{Resources, ScalingAllowance};
-use crate::id::{AppId, ExecutorId, NodeId};
+use crate::protocol::control::{Resources, ScalingAllowance};
 
 fn submit<F: Faults + Debug>(world: &mut World<F>) -> AppId {
     let arguments = vec!["--autoscale-executors=1..6".into()];

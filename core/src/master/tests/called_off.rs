@@ -3,8 +3,8 @@
 use alloc::format;
 
 use super::updates::{SECOND, request, update, why, with_app};
-use crate::control::{ClientRequest, DesiredState, Reply};
 use crate::id::AppId;
+use crate::protocol::control::{ClientRequest, DesiredState, Reply};
 
 #[test]
 fn the_old_version_runs_on() {

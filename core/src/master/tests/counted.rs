@@ -3,9 +3,11 @@
 
 use super::updates::{Cluster, SECOND, binary, fail, reach, update, with_app, with_app_on};
 use super::world::{app_master, spec};
-use crate::control::{AppOutcome, AppSpec, ClientRequest, DesiredState, FoundEpoch, Peer, Reply};
 use crate::id::{AppId, AppTerm, Epoch};
 use crate::master::duties::RESTART_PATIENCE;
+use crate::protocol::control::{
+    AppOutcome, AppSpec, ClientRequest, DesiredState, FoundEpoch, Peer, Reply,
+};
 use crate::time::millis;
 
 #[test]

@@ -6,10 +6,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use super::updates::{Cluster, SECOND, with_app};
 use super::world::{app_master, executor, spec};
 use crate::common::limits::GRACE;
-use crate::control::{
+use crate::id::{Incarnation, MasterTerm, NodeId};
+use crate::protocol::control::{
     Address, AppOutcome, ClientRequest, ControlMessage, DesiredState, Peer, Resources, WorkerReport,
 };
-use crate::id::{Incarnation, MasterTerm, NodeId};
 use crate::time::millis;
 
 #[test]

@@ -10,14 +10,14 @@ use super::world::{World, app_master, executor, spec};
 use crate::common::fault::NoFaults;
 use crate::common::limits::TERMS_PER_APP;
 use crate::common::limits::{GRACE, PROGRESS_EPOCHS};
-use crate::control::{
-    Address, AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, ControlMessage,
-    DesiredState, Peer, ProcessState, RemovalReason, Reply, Resources,
-};
 use crate::id::{AppId, AppTerm, Epoch, NodeId};
 use crate::master::MasterInput;
 use crate::master::duties::{
     REQUESTS_REMEMBERED, RESTART_PATIENCE, RESTARTS_MAX, WORKER_FORGOTTEN_AFTER,
+};
+use crate::protocol::control::{
+    Address, AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, ControlMessage,
+    DesiredState, Peer, ProcessState, RemovalReason, Reply, Resources,
 };
 use crate::time::{Duration, Time, millis, seconds};
 

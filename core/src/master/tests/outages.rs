@@ -3,11 +3,11 @@
 use super::updates::{Cluster, SECOND, binary, reach, update, with_app};
 use super::world::{app_master, spec};
 use crate::common::limits::RESTARTS_MAX;
-use crate::control::{
-    AppOutcome, AppStatus, ClientRequest, DesiredState, ProcessState, Reason, Reply,
-};
 use crate::id::AppId;
 use crate::master::duties::{INPUT_WAIT, OUTAGE_BACKOFF, RESTART_BACKOFF_MAX};
+use crate::protocol::control::{
+    AppOutcome, AppStatus, ClientRequest, DesiredState, ProcessState, Reason, Reply,
+};
 use crate::time::Duration;
 
 /// Longer than all tries of an app that is given up.

@@ -8,10 +8,10 @@ use alloc::vec::Vec;
 
 use super::world::{World, executor, spec};
 use crate::common::fault::NoFaults;
-use crate::control::{
+use crate::id::{AppId, Epoch, ExecutorId, NodeId};
+use crate::protocol::control::{
     AppOutcome, AppSpec, ClientRequest, ControlMessage, DesiredState, Peer, Reply,
 };
-use crate::id::{AppId, Epoch, ExecutorId, NodeId};
 use crate::time::{Duration, millis, seconds};
 
 const SECOND: Duration = seconds(1);

@@ -2,9 +2,9 @@
 
 use super::updates::{Cluster, SECOND};
 use super::world::{app_master, spec};
-use crate::control::{ClientRequest, Reason, Reply};
 use crate::id::NodeId;
 use crate::master::duties::RESTART_BACKOFF_MAX;
+use crate::protocol::control::{ClientRequest, Reason, Reply};
 
 #[test]
 fn an_app_leaves_each_worker_on_which_it_fails() {

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 
 use super::world::{World, spec};
 use crate::common::fault::NoFaults;
-use crate::control::{ClientRequest, Reply, Role};
 use crate::id::{AppId, ExecutorId, NodeId};
+use crate::protocol::control::{ClientRequest, Reply, Role};
 use crate::time::{millis, seconds};
 
 /// Slots of a worker. Two of the three workers have room for everything that a run can submit.

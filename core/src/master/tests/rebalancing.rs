@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 
 use super::world::{World, spec};
 use crate::common::fault::NoFaults;
-use crate::control::{AppSpec, ClientRequest, Reply, Role};
 use crate::id::{AppId, NodeId};
 use crate::master::duties::REBALANCE_DELAY;
+use crate::protocol::control::{AppSpec, ClientRequest, Reply, Role};
 use crate::time::seconds;
 
 type Cluster = World<NoFaults>;

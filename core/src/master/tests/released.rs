@@ -4,13 +4,13 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::control::{AppOutcome, AppSpec, DesiredState, Resources};
 use crate::crdt::{Lattice as _, Map, Numbered, Register, Removable};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId, RequestId};
 use crate::master::quorum::Replicated as _;
 use crate::master::state::{
     App, AppMasterRecord, Assignment, State, WorkerIncarnation, WorkerRecord,
 };
+use crate::protocol::control::{AppOutcome, AppSpec, DesiredState, Resources};
 
 const SAMPLES: [&str; 4] = [
     include_str!("../../../../tests/fixtures/released/messages.txt"),

@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 use super::world::{World, app_master, executor, spec};
 use crate::common::fault::{Fault, Faults, NoFaults};
 use crate::common::limits::{FORGOTTEN_AFTER, GRACE, HEARTBEAT_INTERVAL, PROGRESS_EPOCHS};
-use crate::control::{
-    Address, AppOutcome, ClientRequest, DesiredState, ProcessState, Reason, Reply,
-};
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId};
 use crate::master::duties::{
     ENDED_APPS_KEPT, HEALTHY_AFTER, INPUT_WAIT, RESTART_BACKOFF_MAX, RESTARTS_MAX,
+};
+use crate::protocol::control::{
+    Address, AppOutcome, ClientRequest, DesiredState, ProcessState, Reason, Reply,
 };
 use crate::time::{Duration, millis, seconds};
 

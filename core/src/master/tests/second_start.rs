@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 
 use super::world::{World, spec};
 use crate::common::fault::NoFaults;
-use crate::control::{AppOutcome, AppSpec, ClientRequest, DesiredState, Reply, TargetId};
+use crate::protocol::control::{AppOutcome, AppSpec, ClientRequest, DesiredState, Reply, TargetId};
 use crate::time::seconds;
 
 fn writing(name: &str, table: &str) -> AppSpec {

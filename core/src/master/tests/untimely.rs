@@ -3,7 +3,7 @@
 use alloc::format;
 
 use super::updates::{SECOND, request, update, why, with_app};
-use crate::control::{ClientRequest, Reply};
+use crate::protocol::control::{ClientRequest, Reply};
 
 #[test]
 fn a_command_right_after_a_restart_says_when_to_repeat_it() {

@@ -12,10 +12,12 @@ use proptest::prelude::*;
 use super::world::{BROKEN, World, executor, spec};
 use crate::common::fault::NoFaults;
 use crate::common::limits::GRACE;
-use crate::control::{AppOutcome, AppSpec, ClientRequest, DesiredState, Reply, Resources};
 use crate::id::{AppId, Epoch, NodeId, RequestId};
 use crate::master::duties::{
     ENDED_APPS_KEPT, EXIT_PATIENCE, REQUESTS_REMEMBERED, RESTART_PATIENCE,
+};
+use crate::protocol::control::{
+    AppOutcome, AppSpec, ClientRequest, DesiredState, Reply, Resources,
 };
 use crate::time::{Duration, millis, seconds};
 

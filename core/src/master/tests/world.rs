@@ -10,20 +10,20 @@ use core::fmt::Debug;
 
 use crate::common::fault::Faults;
 use crate::common::limits::HEARTBEAT_INTERVAL;
-use crate::control::{
-    Address, AppOrders, AppOutcome, AppReport, AppSpec, ClientRequest, ControlMessage, Demand,
-    DesiredState, FoundEpoch, Grant, LaunchOrder, Peer, ProcessId, ProcessState, Reason,
-    ReasonKind, Reply, Resources, Role, ScalingAllowance,
-};
 use crate::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId, Token,
 };
 use crate::master::quorum::Formation;
 use crate::master::state::{App, State};
 use crate::master::{Master, MasterConfig, MasterEffect, MasterInput};
+use crate::protocol::control::{
+    Address, AppOrders, AppOutcome, AppReport, AppSpec, ClientRequest, ControlMessage, Demand,
+    DesiredState, FoundEpoch, Grant, LaunchOrder, Peer, ProcessId, ProcessState, Reason,
+    ReasonKind, Reply, Resources, Role, ScalingAllowance,
+};
+use crate::protocol::wire::message::decode_message;
 use crate::request::{DiskReply, DiskRequest};
 use crate::time::{Duration, Time, millis};
-use crate::wire::message::decode_message;
 use crate::worker::{Worker, WorkerConfig, WorkerEffect, WorkerInput};
 
 pub(super) const CLIENT: u64 = 77;

@@ -53,7 +53,7 @@ use crate::flow::logic::Logic;
 use crate::flow::state::Cache;
 use crate::flow::state::lsm::{Compaction, LsmTree};
 use crate::id::Epoch;
-use crate::metrics::Stopwatch;
+use crate::protocol::metrics::Stopwatch;
 use crate::request::BlockingRanges;
 use crate::time::{Time, WallTime};
 

@@ -10,7 +10,7 @@ use super::{LsmBackend, LsmContext};
 use crate::common::fault::{Fault, Faults};
 use crate::flow::state::pages::{PageError, PageReader};
 use crate::flow::state::undecodable;
-use crate::message::ErrorKind;
+use crate::protocol::message::ErrorKind;
 
 /// A split changes its keys, so only a flush lets them go. If one key group has large keys, this
 /// fraction of all groups is split with it, and shares that flush.

@@ -16,8 +16,8 @@ use crate::common::fault::{Fault, Faults};
 use crate::effect::Effect;
 use crate::flow::state::lsm::LsmTree;
 use crate::id::{Epoch, Token};
-use crate::message::EpochStart;
-use crate::metrics::{STATE_LAYERS, STATE_LOADS, STATE_STORED_BYTES, STATE_WAITED};
+use crate::protocol::message::EpochStart;
+use crate::protocol::metrics::{STATE_LAYERS, STATE_LOADS, STATE_STORED_BYTES, STATE_WAITED};
 use crate::request::StoreReply;
 use crate::time::{Time, WallTime};
 

@@ -19,7 +19,7 @@ use crate::flow::logic::{Cx, Logic, SnapshotOrder, TaskInfo};
 use crate::flow::outputs::layouts::Layouts;
 use crate::flow::state::{LastObjects, SnapshotWriter};
 use crate::id::{Attempt, Epoch, TaskId, Token};
-use crate::message::{EpochStart, Message, RecentQuarantine, Replayed, TaskSnapshot};
+use crate::protocol::message::{EpochStart, Message, RecentQuarantine, Replayed, TaskSnapshot};
 use crate::request::{Blob, Place, StoreReply};
 use crate::time::{Duration, Time};
 

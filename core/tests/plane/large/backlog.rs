@@ -1,6 +1,6 @@
 //! Records and barriers pass while many timers of event time fire, and watermarks do not.
 
-use gear_core::message::Item;
+use gear_core::protocol::message::Item;
 
 use super::*;
 

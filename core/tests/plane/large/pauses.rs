@@ -1,6 +1,6 @@
 //! Expiry and compactions slow the records of a large state down, but do not stop them.
 
-use gear_core::message::Item;
+use gear_core::protocol::message::Item;
 
 use super::*;
 

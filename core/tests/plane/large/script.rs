@@ -1,6 +1,6 @@
 //! Random records, watermarks, epochs and restarts, for tasks with little and with ample memory.
 
-use gear_core::message::{Item, TaskSnapshot};
+use gear_core::protocol::message::{Item, TaskSnapshot};
 
 use super::*;
 

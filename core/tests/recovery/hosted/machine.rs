@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use gear_core::api::files::NoFiles;
 use gear_core::app::AppPlan;
-use gear_core::control::{Address, ClientRequest, LaunchOrder, ProcessId, Reply, Resources, Role};
 use gear_core::dsl::Job;
 use gear_core::effect::{IoError, IoErrorKind, StoreReply, StoreRequest};
 use gear_core::executor::{Activity, PreparedState, Program};
@@ -22,6 +21,9 @@ use gear_core::host::{
 };
 use gear_core::id::{ConnectionId, Incarnation, NodeId, RequestId, TaskId};
 use gear_core::master::quorum::Formation;
+use gear_core::protocol::control::{
+    Address, ClientRequest, LaunchOrder, ProcessId, Reply, Resources, Role,
+};
 use gear_core::task::World;
 use gear_core::time::{Duration, Time, WallTime};
 

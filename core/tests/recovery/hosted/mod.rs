@@ -7,13 +7,13 @@ mod memory;
 use gear_core::app::{QuarantineResult, Stage};
 use gear_core::common::limits::TERMS_PER_APP;
 use gear_core::common::limits::{BUSY_MAX, FILE_READ_MAX, GRACE};
-use gear_core::control::{
+use gear_core::host::process::{Answer, Command};
+use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId, ProcessorId, TaskId};
+use gear_core::protocol::control::{
     AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, DesiredState, ProcessId, Reply,
     Resources, Role,
 };
-use gear_core::host::process::{Answer, Command};
-use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId, ProcessorId, TaskId};
-use gear_core::metrics::{AppFigures, ProcessorKind, RegionState};
+use gear_core::protocol::metrics::{AppFigures, ProcessorKind, RegionState};
 use gear_core::task::QuarantineGroup;
 use gear_core::time::Duration;
 use machine::{Machine, REFUSED};

@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use gear_core::change::Versions;
 use gear_core::checkpoint::history::{History, settle};
-use gear_core::control::{
+use gear_core::host::process::Answer;
+use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
+use gear_core::protocol::control::{
     AppOutcome, AppStatus, AutoscalingStatus, ClientRequest, ClusterStatus, HealthStatus,
     ProcessId, ProcessState, Reply, Role,
 };
-use gear_core::host::process::Answer;
-use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
 
 use crate::cluster::metrics::Metrics;
 use crate::cluster::security::{Access, random};

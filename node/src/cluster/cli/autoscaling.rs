@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use gear_core::control::ExecutorRange;
+use gear_core::protocol::control::ExecutorRange;
 use serde_json::json;
 
 use super::CliResult;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::Args;
-use gear_core::control::AUTOSCALE;
+use gear_core::protocol::control::AUTOSCALE;
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::autoscaling::Executors;

@@ -1,8 +1,8 @@
 use std::sync::Arc;
 
 use clap::{CommandFactory as _, Parser as _};
-use gear_core::control::{AppOutcome, ClientRequest};
 use gear_core::id::{AppId, Epoch};
+use gear_core::protocol::control::{AppOutcome, ClientRequest};
 use tempfile::TempDir;
 
 use super::*;

@@ -16,8 +16,8 @@ use std::time::{Duration, SystemTime};
 use chitchat::{
     ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState, spawn_chitchat,
 };
-use gear_core::control::Address;
 use gear_core::id::NodeId;
+use gear_core::protocol::control::Address;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 

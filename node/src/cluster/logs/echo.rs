@@ -1,7 +1,7 @@
 //! Repeats the lines of a job's process in the log of its node, where `kubectl logs` and collectors
 //! of logs find them.
 
-use gear_core::control::ProcessId;
+use gear_core::protocol::control::ProcessId;
 
 /// A longer line is split. Container runtimes split lines at 16 KiB, which would break the JSON.
 const LINE_BYTES_MAX: usize = 8 * 1_024;
@@ -50,8 +50,8 @@ impl Drop for LogEcho {
 mod tests {
     use std::sync::Arc;
 
-    use gear_core::control::Role;
     use gear_core::id::{AppId, ExecutorId};
+    use gear_core::protocol::control::Role;
     use serde_json::Value;
 
     use super::*;

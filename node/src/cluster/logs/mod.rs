@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use gear_core::common::escape::one_line;
-use gear_core::control::{ProcessId, Role};
 use gear_core::id::{AppId, AppTerm, ExecutorId};
+use gear_core::protocol::control::{ProcessId, Role};
 
 use crate::cluster::os::remove_entries;
 use crate::cluster::types::node::LogTail;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use gear_core::control::ProcessId;
+use gear_core::protocol::control::ProcessId;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
@@ -227,8 +227,8 @@ mod tests {
     use std::fs::{self, File};
     use std::io::Read as _;
 
-    use gear_core::control::Role;
     use gear_core::id::{AppId, ExecutorId};
+    use gear_core::protocol::control::Role;
     use tempfile::TempDir;
     use tokio::time::Instant;
 

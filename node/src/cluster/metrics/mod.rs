@@ -15,8 +15,8 @@ mod query;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-use gear_core::control::{ClusterStatus, HealthStatus};
 use gear_core::id::NodeId;
+use gear_core::protocol::control::{ClusterStatus, HealthStatus};
 use prometheus::{Encoder as _, IntCounterVec, Opts, Registry, TextEncoder};
 
 use crate::cluster::security::CertificateExpiry;

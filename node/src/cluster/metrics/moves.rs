@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::control::{ProcessId, RemovalReason};
+use gear_core::protocol::control::{ProcessId, RemovalReason};
 
 use crate::cluster::types::AppSummary;
 use crate::dashboard::prometheus::Families;
@@ -41,8 +41,8 @@ impl MoveCounter {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::control::Role;
     use gear_core::id::{AppId, ExecutorId, NodeId};
+    use gear_core::protocol::control::Role;
 
     use super::*;
 

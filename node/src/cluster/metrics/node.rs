@@ -53,7 +53,7 @@ pub(super) fn collect(all: &mut Families, node: NodeId, scrape: &Scrape) {
         all.counter("gear_master_replicated_updates_total", help, &[], status.updates as f64);
         let alive = status.workers.values().filter(|it| it.alive).count() as f64;
         all.gauge("gear_workers_alive", "Workers that the leader considers alive", &[], alive);
-        let slots = |of: fn(&gear_core::control::WorkerStatus) -> u32| {
+        let slots = |of: fn(&gear_core::protocol::control::WorkerStatus) -> u32| {
             status.workers.values().filter(|it| it.alive).map(|it| f64::from(of(it))).sum()
         };
         let capacity = slots(|it| it.capacity.slots);

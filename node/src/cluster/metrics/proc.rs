@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use gear_core::control::{ProcessId, Role};
+use gear_core::protocol::control::{ProcessId, Role};
 
 use super::since_epoch;
 use crate::cluster::types::node::LocalProcess;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use gear_core::control::Address;
+use gear_core::protocol::control::Address;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 

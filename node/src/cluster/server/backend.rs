@@ -3,9 +3,9 @@
 use std::io;
 
 use async_trait::async_trait;
-use gear_core::control::{ClientRequest, ProcessId};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{AppId, RequestId};
+use gear_core::protocol::control::{ClientRequest, ProcessId};
 
 use super::Cluster;
 use crate::cluster::api::backend::{Backend, NodeProperties, RunningNode};

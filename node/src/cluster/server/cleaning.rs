@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::{Duration, Instant};
 
-use gear_core::control::{AppStatus, ClientRequest, Reply};
 use gear_core::id::AppId;
+use gear_core::protocol::control::{AppStatus, ClientRequest, Reply};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::Cluster;

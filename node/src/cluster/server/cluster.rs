@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use gear_core::control::{Address, ClientRequest, Reply};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{NodeId, RequestId};
+use gear_core::protocol::control::{Address, ClientRequest, Reply};
 use gear_net::Handle;
 use tokio::time::timeout;
 
@@ -275,7 +275,7 @@ impl RunningNode for Cluster {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::control::Address;
+    use gear_core::protocol::control::Address;
     use tempfile::TempDir;
 
     use super::*;

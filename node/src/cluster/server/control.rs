@@ -5,8 +5,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::thread::JoinHandle;
 
-use gear_core::control::Address;
 use gear_core::host::{NoFaults, NodeConfig, NodeProcess, PulseProcess};
+use gear_core::protocol::control::Address;
 use gear_core::scheduler::Scheduler;
 use gear_net::runtime::spawned;
 use gear_net::{EventLoop, Handle, Limits, Listener, Transport as _};

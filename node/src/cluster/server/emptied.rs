@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use gear_core::control::{AppStatus, ClientRequest, DesiredState, Reply};
 use gear_core::id::Epoch;
+use gear_core::protocol::control::{AppStatus, ClientRequest, DesiredState, Reply};
 use tokio::time::sleep;
 
 use super::checkpoints::stores_of_others;

@@ -7,8 +7,8 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use gear_connectors::internal::durable::{self, PRIVATE_FOLDER};
-use gear_core::control::Address;
 use gear_core::id::NodeId;
+use gear_core::protocol::control::Address;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::checked_json;

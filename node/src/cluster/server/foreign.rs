@@ -82,7 +82,7 @@ pub(crate) fn has_majority(identity: &Identity, heard: &[NodeInfo]) -> bool {
 mod tests {
     use std::collections::BTreeMap;
 
-    use gear_core::control::Address;
+    use gear_core::protocol::control::Address;
 
     use super::*;
 

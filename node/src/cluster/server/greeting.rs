@@ -4,11 +4,11 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use gear_core::control::{Address, Peer};
 use gear_core::id::NodeId;
-use gear_core::link::handshake::{ConnectionPurpose, Hello, Refusal, VERSIONS};
-use gear_core::wire::stream::{encode_entry, kind};
-use gear_core::wire::{Decoder, WireEntry, decode_message, message_kind};
+use gear_core::protocol::control::{Address, Peer};
+use gear_core::protocol::link::handshake::{ConnectionPurpose, Hello, Refusal, VERSIONS};
+use gear_core::protocol::wire::stream::{encode_entry, kind};
+use gear_core::protocol::wire::{Decoder, WireEntry, decode_message, message_kind};
 use gear_net::Transport as _;
 use gear_net::halves::{read, write_all};
 use tokio::sync::oneshot;

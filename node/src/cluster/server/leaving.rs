@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
-use gear_core::control::{ClientRequest, ClusterStatus, ProcessState, Reply, WorkerStatus};
 use gear_core::id::NodeId;
+use gear_core::protocol::control::{
+    ClientRequest, ClusterStatus, ProcessState, Reply, WorkerStatus,
+};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Cluster, StoredIdentity};
@@ -139,8 +141,8 @@ pub(super) async fn accept_work_again(
 mod tests {
     use std::collections::BTreeMap;
 
-    use gear_core::control::{Address, ProcessId, Resources, Role};
     use gear_core::id::{AppId, ExecutorId, Incarnation, MasterTerm};
+    use gear_core::protocol::control::{Address, ProcessId, Resources, Role};
 
     use super::*;
 

@@ -29,13 +29,13 @@ use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use gear_core::control::Address;
 use gear_core::host::{NoFaults, NodeConfig};
 use gear_core::id::{Incarnation, NodeId};
 use gear_core::master::founding::{
     Candidate, FIRST_LISTEN, FoundingStep, GossipedNode, Membership, next_step,
 };
 use gear_core::master::quorum::Formation;
+use gear_core::protocol::control::Address;
 use gear_core::scheduler::Scheduler;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};

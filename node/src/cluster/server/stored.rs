@@ -63,7 +63,7 @@ impl StoredIdentity {
 mod tests {
     use std::collections::BTreeMap;
 
-    use gear_core::control::Address;
+    use gear_core::protocol::control::Address;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use gear_core::control::{ClientRequest, Reason, Reply};
 use gear_core::host::process::Answer;
+use gear_core::protocol::control::{ClientRequest, Reason, Reply};
 use tokio::time::{Instant, sleep};
 
 use super::Cluster;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use gear_core::control::{Address, ClientRequest, Reply};
 use gear_core::id::NodeId;
+use gear_core::protocol::control::{Address, ClientRequest, Reply};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::folder::FolderError;

@@ -8,7 +8,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use gear_core::change::StreamTypes;
-use gear_core::link::handshake::VERSIONS;
+use gear_core::protocol::link::handshake::VERSIONS;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;

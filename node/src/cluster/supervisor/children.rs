@@ -11,11 +11,11 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use gear_core::control::{Address, LaunchOrder, ProcessId, Role};
-use gear_core::control::{Reason, ReasonKind};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{Incarnation, NodeId};
-use gear_core::link::handshake::VERSIONS;
+use gear_core::protocol::control::{Address, LaunchOrder, ProcessId, Role};
+use gear_core::protocol::control::{Reason, ReasonKind};
+use gear_core::protocol::link::handshake::VERSIONS;
 use gear_core::request::shortened;
 use gear_net::ChildEvents;
 use rustix::io::Errno;

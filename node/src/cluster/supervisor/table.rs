@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use gear_core::common::limits::{PAUSE_DEADLINE, SAVEPOINT_DEADLINE, SCALE_DEADLINE};
-use gear_core::control::{Address, ProcessId, Reason};
 use gear_core::host::process::{Answer, Command};
-use gear_core::metrics::{AppFigures, ProcessFigures};
+use gear_core::protocol::control::{Address, ProcessId, Reason};
+use gear_core::protocol::metrics::{AppFigures, ProcessFigures};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -200,8 +200,8 @@ impl ChildTable {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::control::Role;
     use gear_core::id::{AppId, ExecutorId};
+    use gear_core::protocol::control::Role;
 
     use super::*;
 

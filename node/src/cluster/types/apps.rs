@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::control::{
+use gear_core::id::NodeId;
+use gear_core::protocol::control::{
     AppOutcome, AppSpec, AppStatus, DesiredState, Grant, ProcessId, ProcessState, Role,
 };
-use gear_core::id::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::control::{ClusterStatus, Resources, WorkerStatus};
 use gear_core::id::NodeId;
+use gear_core::protocol::control::{ClusterStatus, Resources, WorkerStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -101,7 +101,7 @@ pub(crate) struct Voters {
 
 /// The voters as the REST API lists them.
 pub(crate) fn voters(status: &ClusterStatus) -> Vec<Voter> {
-    let voter = |(&node, address): (&NodeId, &gear_core::control::Address)| Voter {
+    let voter = |(&node, address): (&NodeId, &gear_core::protocol::control::Address)| Voter {
         node: node_text(node),
         address: address.0.clone(),
         leads: status.leader == Some(node),
@@ -253,7 +253,7 @@ impl NodeEntry {
             all.insert(node.node, Self::of_gossip(node));
         }
         // A node that only the masters know is listed too, as suspected.
-        let unknown = |address: &gear_core::control::Address| Self {
+        let unknown = |address: &gear_core::protocol::control::Address| Self {
             listen: address.0.clone(),
             suspected: true,
             ..Self::default()

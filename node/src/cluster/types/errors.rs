@@ -4,8 +4,8 @@ use axum::body::Body;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use gear_core::control::{Reason, ReasonKind, Reply};
 use gear_core::host::process::Answer;
+use gear_core::protocol::control::{Reason, ReasonKind, Reply};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use gear_core::control::{ProcessId, Reason};
 use gear_core::id::NodeId;
-use gear_core::metrics::{AppFigures, ProcessFigures};
+use gear_core::protocol::control::{ProcessId, Reason};
+use gear_core::protocol::metrics::{AppFigures, ProcessFigures};
 
 /// A node as gossip knows it.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -1,6 +1,6 @@
 //! What the processes of a node use.
 
-use gear_core::control::Role;
+use gear_core::protocol::control::Role;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

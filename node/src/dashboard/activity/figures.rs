@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use gear_core::api::source::{IDLE_PARTITIONS, SILENT_SINCE};
-use gear_core::control::Peer;
 use gear_core::id::{ExecutorId, TaskId};
-use gear_core::metrics::{
+use gear_core::protocol::control::Peer;
+use gear_core::protocol::metrics::{
     AppFigures, AuditFigures, EpochFigures, LinkFigures, OpenFigures, ProcessorFigures,
     ProcessorKind, RegionState, Stage, TaskFigures,
 };
@@ -348,7 +348,7 @@ mod tests {
 
     use gear_core::api::ConnectorFigure;
     use gear_core::id::ProcessorId;
-    use gear_core::metrics::{ProcessFigures, RegionFigures};
+    use gear_core::protocol::metrics::{ProcessFigures, RegionFigures};
 
     use super::*;
     use crate::dashboard::activity::tests::figures;

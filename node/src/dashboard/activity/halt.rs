@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use gear_core::common::limits::PROGRESS_EPOCHS;
 use gear_core::id::{AppTerm, Epoch};
-use gear_core::metrics::{AppFigures, RegionState, Stage};
+use gear_core::protocol::metrics::{AppFigures, RegionState, Stage};
 use serde::{Deserialize, Serialize};
 
 use super::figures::current_tasks;
@@ -155,7 +155,7 @@ fn stuck_output(of: &AppFigures) -> Option<Halt> {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::metrics::{EpochFigures, OpenFigures};
+    use gear_core::protocol::metrics::{EpochFigures, OpenFigures};
 
     use super::*;
     use crate::dashboard::activity::tests::figures;

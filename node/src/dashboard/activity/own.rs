@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::metrics::AppFigures;
-use gear_core::metrics::own::{OwnReport, Series, SeriesValue, own_series};
+use gear_core::protocol::metrics::AppFigures;
+use gear_core::protocol::metrics::own::{OwnReport, Series, SeriesValue, own_series};
 use serde::{Deserialize, Serialize};
 
 use super::figures::current_tasks;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use gear_core::common::collect::CollectMap;
 use gear_core::id::{Attempt, ExecutorId, ProcessorId, TaskId};
-use gear_core::metrics::{AppFigures, LATENCY_BOUNDS, Latency, TaskFigures};
+use gear_core::protocol::metrics::{AppFigures, LATENCY_BOUNDS, Latency, TaskFigures};
 use gear_core::time::EventTime;
 
 use super::figures::current_tasks;
@@ -321,7 +321,9 @@ fn note_shares(shares: &BTreeMap<usize, f64>, figures: &AppFigures, all: &mut [P
 
 #[cfg(test)]
 mod tests {
-    use gear_core::metrics::{ExecutorSample, ProcessFigures, ProcessorFigures, ProcessorKind};
+    use gear_core::protocol::metrics::{
+        ExecutorSample, ProcessFigures, ProcessorFigures, ProcessorKind,
+    };
 
     use super::*;
     use crate::dashboard::activity::tests::figures;

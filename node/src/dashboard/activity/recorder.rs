@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use gear_core::id::{AppId, AppTerm, Epoch};
-use gear_core::metrics::{AppFigures, ProcessorKind, Stage};
+use gear_core::protocol::metrics::{AppFigures, ProcessorKind, Stage};
 
 use super::halt::Progress;
 use super::rates::Rates;
@@ -423,7 +423,7 @@ fn mean<'a>(points: impl Iterator<Item = &'a Point>) -> Point {
 #[cfg(test)]
 mod tests {
     use gear_core::id::{ExecutorId, ProcessorId, TaskId};
-    use gear_core::metrics::{
+    use gear_core::protocol::metrics::{
         EpochFigures, ProcessFigures, ProcessorFigures, ProcessorKind, TaskFigures,
     };
 

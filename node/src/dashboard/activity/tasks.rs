@@ -6,7 +6,7 @@ use std::time::Duration;
 use gear_core::api::ConnectorFigure;
 use gear_core::common::collect::CollectMap;
 use gear_core::id::{ExecutorId, TaskId};
-use gear_core::metrics::{AppFigures, RegionState, TaskFigures};
+use gear_core::protocol::metrics::{AppFigures, RegionState, TaskFigures};
 use serde::{Deserialize, Serialize};
 
 use super::figures::{current_tasks, region_name};
@@ -223,7 +223,7 @@ impl TaskInfo {
 #[cfg(test)]
 mod tests {
     use gear_core::id::ProcessorId;
-    use gear_core::metrics::RegionFigures;
+    use gear_core::protocol::metrics::RegionFigures;
 
     use super::*;
     use crate::dashboard::activity::tests::figures;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use gear_core::id::{AppId, ProcessorId};
-use gear_core::metrics::{AppFigures, ProcessorFigures, ProcessorKind, RegionState};
+use gear_core::protocol::metrics::{AppFigures, ProcessorFigures, ProcessorKind, RegionState};
 use serde::{Deserialize, Serialize};
 
 use super::figures::{clock_holder, epoch, kind_name, open_epoch, region_name, stage_name};

@@ -7,8 +7,10 @@ use gear_core::api::source::{PAUSED_PARTITIONS, WAITS_SINCE};
 use gear_core::common::collect::CollectMap;
 use gear_core::common::dag::Edge;
 use gear_core::id::TaskId;
-use gear_core::metrics::STATE_WAITED;
-use gear_core::metrics::{AppFigures, HeldBy, HeldWindow, Stage, TaskFigures, held_windows};
+use gear_core::protocol::metrics::STATE_WAITED;
+use gear_core::protocol::metrics::{
+    AppFigures, HeldBy, HeldWindow, Stage, TaskFigures, held_windows,
+};
 use gear_core::time::{Duration, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -179,7 +181,7 @@ mod tests {
     use gear_core::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
     use gear_core::common::dag::Partitioner;
     use gear_core::id::{ExecutorId, ProcessorId};
-    use gear_core::metrics::ProcessFigures;
+    use gear_core::protocol::metrics::ProcessFigures;
     use gear_core::time::EventTime;
 
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use gear_core::metrics::{AppFigures, RegionState};
+use gear_core::protocol::metrics::{AppFigures, RegionState};
 
 use super::families::{Families, Label};
 use super::tasks::{audit, links, watermark};

@@ -8,7 +8,7 @@ pub(crate) mod tasks;
 
 use std::time::SystemTime;
 
-use gear_core::metrics::AppFigures;
+use gear_core::protocol::metrics::AppFigures;
 use prometheus::{Encoder as _, TextEncoder};
 
 pub(crate) use families::Families;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use gear_core::id::AppId;
-use gear_core::metrics::ProcessFigures;
-use gear_core::metrics::own::{OwnReport, Series, SeriesValue, own_series};
+use gear_core::protocol::metrics::ProcessFigures;
+use gear_core::protocol::metrics::own::{OwnReport, Series, SeriesValue, own_series};
 
 use super::families::{Families, Label};
 
@@ -68,7 +68,7 @@ fn put(all: &mut Families, name: &str, labels: &[Label<'_>], value: &SeriesValue
 mod tests {
     use std::collections::BTreeSet;
 
-    use gear_core::metrics::own::{OwnMetrics, SeriesKey};
+    use gear_core::protocol::metrics::own::{OwnMetrics, SeriesKey};
 
     use super::*;
 

@@ -11,8 +11,8 @@ use gear_core::executor::Executor;
 use gear_core::flow::chain::push::Pause;
 use gear_core::flow::outputs::dead_letters::DeadLetters;
 use gear_core::id::TaskId;
-use gear_core::message::Input;
-use gear_core::metrics::TaskFigures;
+use gear_core::protocol::message::Input;
+use gear_core::protocol::metrics::TaskFigures;
 use gear_core::task::{Figures, StepOutcome, World};
 use gear_core::time::Time;
 

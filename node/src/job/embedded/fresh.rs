@@ -168,7 +168,7 @@ mod tests {
     use gear_core::checkpoint::record::{Fence, TaskKey};
     use gear_core::effect::Effect;
     use gear_core::id::{AppTerm, Epoch, LogNumber};
-    use gear_core::message::TaskSnapshot;
+    use gear_core::protocol::message::TaskSnapshot;
     use gear_core::time::Time;
     use object_store::memory::InMemory;
 

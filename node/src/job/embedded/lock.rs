@@ -12,8 +12,8 @@ use rustix::io::Errno;
 use rustix::process::{Pid, getpid, test_kill_process};
 
 use gear_connectors::internal::{OwnerLock, durable, lock_for};
-use gear_core::control::TargetId;
 use gear_core::dsl::Job;
+use gear_core::protocol::control::TargetId;
 
 use super::{RunError, STATE_PARTS};
 use crate::job::targets;

@@ -10,8 +10,8 @@ use gear_core::common::dag::{Edge, Graph};
 use gear_core::common::limits::{SLOW_CALL, STANDSTILL};
 use gear_core::effect::{Effect, Level, Notice, Place};
 use gear_core::id::{ProcessorId, TaskId};
-use gear_core::message::{Input, Message};
-use gear_core::metrics::{HeldBy, held_windows};
+use gear_core::protocol::message::{Input, Message};
+use gear_core::protocol::metrics::{HeldBy, held_windows};
 use gear_core::task::Figures;
 use gear_core::time::{EventTime, Time};
 

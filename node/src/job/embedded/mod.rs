@@ -35,7 +35,7 @@ use gear_core::dsl::Job;
 use gear_core::effect::{Level, Place};
 use gear_core::executor::{Executor, Program};
 use gear_core::id::{ExecutorId, TaskId};
-use gear_core::message::Input;
+use gear_core::protocol::message::Input;
 use gear_core::request::BlockingRanges;
 use gear_core::task::{QuarantinePolicy, TaskOptions};
 
@@ -376,7 +376,8 @@ fn spawn(
                 );
                 let task = TaskId::default();
                 let attempt = gear_core::id::Attempt::default();
-                let message = gear_core::message::Message::Failed { task, attempt, reason };
+                let message =
+                    gear_core::protocol::message::Message::Failed { task, attempt, reason };
                 let from = Place::Executor(id);
                 channels.master.send(Input::Message { from, message });
             }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use gear_core::effect::StoreRequest;
 use gear_core::id::Token;
-use gear_core::message::Input;
+use gear_core::protocol::message::Input;
 use gear_core::request::BlockingRanges;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use gear_connectors::driver::Registry;
 use gear_core::effect::Place;
 use gear_core::id::AppTerm;
-use gear_core::message::{Input, Message};
+use gear_core::protocol::message::{Input, Message};
 
 use super::{Inbox, RunError, ThreadChannels, store};
 use crate::runtime::drivers::IoThread;

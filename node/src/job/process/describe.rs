@@ -8,10 +8,10 @@ use std::time::Duration;
 use gear_connectors::driver::Registry;
 use gear_core::common::collect::CollectMap;
 use gear_core::common::dag::{Graph, explain_dot, explain_text};
-use gear_core::control::TargetId;
 use gear_core::dsl::{Job, SinkInfo, SourceInfo};
 use gear_core::executor::Program;
-use gear_core::link::handshake::{VERSIONS, Versions};
+use gear_core::protocol::control::TargetId;
+use gear_core::protocol::link::handshake::{VERSIONS, Versions};
 use serde::{Deserialize, Serialize};
 
 use super::finished::changed_input;

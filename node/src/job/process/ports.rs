@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind};
 use std::str::FromStr;
 
-use gear_core::control::{Address, Reason};
+use gear_core::protocol::control::{Address, Reason};
 use gear_net::Transport;
 use serde::{Deserialize, Serialize};
 
@@ -86,7 +86,7 @@ pub(super) fn cannot_listen(error: io::Error) -> Reason {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::control::ReasonKind;
+    use gear_core::protocol::control::ReasonKind;
     use gear_net::Listener as _;
     use gear_net::tcp::Tcp;
 

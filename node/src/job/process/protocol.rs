@@ -6,16 +6,16 @@
 //! [`NO_WORKER`] and says nothing. Programs of all versions of Gear do that, so these two things
 //! must never change.
 //!
-//! [`VERSIONS`]: gear_core::link::handshake::VERSIONS
+//! [`VERSIONS`]: gear_core::protocol::link::handshake::VERSIONS
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 
 use gear_core::common::limits::MESSAGE_BYTES_MAX;
-use gear_core::control::{Address, LaunchOrder, Reason};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{Incarnation, NodeId};
+use gear_core::protocol::control::{Address, LaunchOrder, Reason};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};

@@ -9,14 +9,14 @@ use std::time::Instant;
 use gear_connectors::driver::Registry;
 use gear_core::checkpoint::plan::AppPlan;
 use gear_core::checkpoint::record::{FOLDER, Identity};
-use gear_core::control::{Address, LaunchOrder, Reason, Role};
 use gear_core::effect::StoreRequest;
 use gear_core::executor::{PreparedState, Program};
 use gear_core::host::process::Process;
 use gear_core::host::{
     AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults, PulseProcess, ReadAhead,
 };
-use gear_core::link::handshake::{VERSIONS, Versions};
+use gear_core::protocol::control::{Address, LaunchOrder, Reason, Role};
+use gear_core::protocol::link::handshake::{VERSIONS, Versions};
 use gear_core::time::Time;
 use gear_core::worker::exit_without_input;
 use gear_net::runtime::spawned;

@@ -12,7 +12,7 @@ use gear_core::effect::IoError;
 use gear_core::executor::{Program, TurnWatch};
 use gear_core::flow::chain::push::{self, Guard, Pause};
 use gear_core::id::{ProcessorId, TaskId};
-use gear_core::metrics::own::OwnMetrics;
+use gear_core::protocol::metrics::own::OwnMetrics;
 use gear_core::request::BlockingRanges;
 use gear_core::time::Time;
 use gear_net::Clock;

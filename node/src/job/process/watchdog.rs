@@ -3,8 +3,8 @@
 use std::sync::mpsc::{Sender, channel};
 
 use gear_connectors::schemes::AnyFiles;
-use gear_core::control::{Address, Reason};
 use gear_core::host::PulseProcess;
+use gear_core::protocol::control::{Address, Reason};
 use gear_net::clock::SystemClock;
 use gear_net::runtime::spawned;
 use gear_net::{Drivers, EventLoop, Limits, Listener, Platform, Transport};

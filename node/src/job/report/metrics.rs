@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use gear_core::id::TaskId;
-use gear_core::metrics::TaskFigures;
-use gear_core::metrics::own::{Series, SeriesValue, own_series};
+use gear_core::protocol::metrics::TaskFigures;
+use gear_core::protocol::metrics::own::{Series, SeriesValue, own_series};
 
 /// The most series that are shown: about a screen.
 const LINES_MAX: usize = 20;

@@ -10,7 +10,7 @@ use gear_core::clock::{WatermarkGenerator, Watermarks};
 use gear_core::dsl::SourceStandIn;
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::stand_in::EncodedRecord;
 use gear_core::time::{Duration, EventTime};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use gear_core::metrics::own::{Buckets, Series, SeriesValue, own_series};
+use gear_core::protocol::metrics::own::{Buckets, Series, SeriesValue, own_series};
 
 use super::Harness;
 

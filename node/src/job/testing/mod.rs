@@ -57,7 +57,7 @@ pub use gear_connectors::model::ModelDisk;
 #[doc(inline)]
 pub use gear_core::flow::chain::push::{QuarantineCause, Quarantined};
 #[doc(inline)]
-pub use gear_core::metrics::own::{Buckets, Series, SeriesValue};
+pub use gear_core::protocol::metrics::own::{Buckets, Series, SeriesValue};
 #[doc(inline)]
 pub use gear_core::request::{Level, Notice};
 #[doc(inline)]

@@ -7,7 +7,7 @@ use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::{Owned, Record};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 use gear_core::time::EventTime;
 
 /// The records that a sink of the job has received; the sink is created by [`output`] or

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use gear_core::effect::{StoreReply, StoreRequest};
 use gear_core::flow::chain::push::Guard;
 use gear_core::id::TaskId;
-use gear_core::metrics::own::OwnMetrics;
+use gear_core::protocol::metrics::own::OwnMetrics;
 use gear_core::request::{BlockingRanges, Ranges};
 
 use crate::runtime::drivers::guard::CatchPanic;

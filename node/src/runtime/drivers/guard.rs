@@ -11,7 +11,7 @@ use gear_connectors::stand_ins::note_panic;
 use gear_core::effect::Level;
 use gear_core::flow::chain::push::{Guard, Pause};
 use gear_core::id::TaskId;
-use gear_core::metrics::own::OwnMetrics;
+use gear_core::protocol::metrics::own::OwnMetrics;
 use gear_core::request::BlockingRanges;
 use gear_core::time::Time;
 

@@ -5,7 +5,7 @@ pub(crate) mod recording;
 use std::fmt::Display;
 use std::time::Duration;
 
-use gear_core::metrics::own::{DEFAULT_BOUNDS, SeriesKey};
+use gear_core::protocol::metrics::own::{DEFAULT_BOUNDS, SeriesKey};
 
 /// A number that only rises: `counter("bad_lines").inc()`.
 ///

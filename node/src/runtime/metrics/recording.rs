@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use gear_core::id::TaskId;
-use gear_core::metrics::own::OwnMetrics;
+use gear_core::protocol::metrics::own::OwnMetrics;
 
 /// What the requests of an executor's tasks have recorded, until the tasks take it.
 type Asked = Arc<Mutex<BTreeMap<TaskId, OwnMetrics>>>;

@@ -1,8 +1,8 @@
 //! Hits a process that takes part in a change of an app, when the change comes to a chosen step.
 
 use gear_core::common::limits::TERMS_PER_APP;
-use gear_core::control::{ProcessId, Role};
 use gear_core::id::AppId;
+use gear_core::protocol::control::{ProcessId, Role};
 use gear_core::time::Duration;
 
 use super::fault::{Doom, FaultKind};

@@ -4,9 +4,9 @@
 
 use gear_core::checkpoint::savepoint::SavepointError;
 use gear_core::checkpoint::savepoint::of_ended_app::LastEpoch;
-use gear_core::control::{AppOutcome, AppSpec};
 use gear_core::effect::{Effect, StoreRequest};
 use gear_core::id::{AppId, Epoch};
+use gear_core::protocol::control::{AppOutcome, AppSpec};
 use gear_core::time::Time;
 
 use super::subject::Look;

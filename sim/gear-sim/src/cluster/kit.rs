@@ -13,8 +13,8 @@ use gear_connectors::files;
 use gear_connectors::kit::{self, Batch, Deliverer, Failure, Output as Pushed, Refused};
 use gear_connectors::model::ModelDisk;
 use gear_core::common::dag::scale;
-use gear_core::control::{AppSpec, LaunchOrder};
 use gear_core::dsl::{App, Job, Settings};
+use gear_core::protocol::control::{AppSpec, LaunchOrder};
 use gear_core::time::Duration;
 
 use super::source_state::{self, LastValues};

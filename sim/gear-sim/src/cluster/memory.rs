@@ -13,8 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use gear_connectors::generate;
 use gear_connectors::kit::{self, Batch, Deliverer, Failure, Refused};
 use gear_connectors::model::ModelDisk;
-use gear_core::control::AppSpec;
 use gear_core::dsl::{App, Job, Settings};
+use gear_core::protocol::control::AppSpec;
 use gear_core::time::{Duration, Time};
 
 use super::simulation::Ending;

@@ -5,9 +5,9 @@
 //! not acknowledged. A machine without power does not answer. After its boot it knows none of its
 //! old connections, and resets them if the other end continues using them.
 
-use gear_core::control::Address;
 use gear_core::host::process::{ACCEPTED, ProcessInput};
 use gear_core::id::ConnectionId;
+use gear_core::protocol::control::Address;
 use gear_core::time::Time;
 
 use super::conn::{Conn, End, Pipe, Segment, Side, chop};

@@ -11,7 +11,7 @@ use gear_core::api::{ConnectorFigure, Files, Record};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
-use gear_core::message::{Partition, Pending};
+use gear_core::protocol::message::{Partition, Pending};
 use gear_core::time::{Duration, EventTime, Time};
 
 use crate::random::mix;

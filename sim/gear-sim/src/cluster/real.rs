@@ -5,17 +5,17 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use gear_core::app::Stage;
-use gear_core::control::{Address, Demand, Peer, Role};
 use gear_core::executor::{PreparedState, Program};
 use gear_core::host::{
     AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, Faults, NodeConfig, NodeProcess,
     ReadAhead,
 };
 use gear_core::id::{AppId, Attempt, Epoch, Incarnation, MasterTerm, NodeId};
-use gear_core::link::Link;
 use gear_core::master::quorum::{Formation, QuorumRole, UpdateNumber};
 use gear_core::master::state::State;
-use gear_core::metrics::AppFigures;
+use gear_core::protocol::control::{Address, Demand, Peer, Role};
+use gear_core::protocol::link::Link;
+use gear_core::protocol::metrics::AppFigures;
 use gear_core::time::Time;
 
 use super::client::Client;

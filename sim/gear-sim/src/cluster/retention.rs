@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use gear_connectors::kafka::model::Log;
 use gear_connectors::kafka::{TopicPartition, WhenGone, read_up_to};
 use gear_core::id::AppId;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 
 use super::brokers::Brokers;
 use super::world::World;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use gear_core::control::Resources;
+use gear_core::protocol::control::Resources;
 use gear_core::time::Duration;
 
 use super::fault::{FaultGroup, FaultKind, Faults, PLANS, Planned, plan, swarm};

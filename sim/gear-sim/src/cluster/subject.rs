@@ -6,16 +6,16 @@ use std::sync::Arc;
 use gear_connectors::kafka::model::ModelCluster;
 use gear_connectors::model::ModelDisk;
 use gear_core::capture::Capture;
-use gear_core::control::{
-    Address, AppOutcome, AppSpec, Demand, DesiredState, LaunchOrder, Resources,
-};
 use gear_core::host::process::Process;
 use gear_core::id::{
     AppId, AppTerm, Attempt, Epoch, Incarnation, MasterTerm, NodeId, RequestId, TaskId,
 };
-use gear_core::link::{LinkFigures, ReceiverFigures, SenderFigures};
 use gear_core::master::state::State;
-use gear_core::metrics::AppFigures;
+use gear_core::protocol::control::{
+    Address, AppOutcome, AppSpec, Demand, DesiredState, LaunchOrder, Resources,
+};
+use gear_core::protocol::link::{LinkFigures, ReceiverFigures, SenderFigures};
+use gear_core::protocol::metrics::AppFigures;
 use gear_core::time::{Duration, EventTime, Time, WallTime};
 
 use super::brokers::Brokers;

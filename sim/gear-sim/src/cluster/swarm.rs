@@ -9,8 +9,8 @@ use gear_connectors::model::ModelDisk;
 use gear_core::app::Guarantee;
 use gear_core::change::{self, ChangeRequest, StreamTypes, UpdateFacts};
 use gear_core::common::dag::scale;
-use gear_core::control::{AppSpec, DesiredState, LaunchOrder};
 use gear_core::dsl::Job;
+use gear_core::protocol::control::{AppSpec, DesiredState, LaunchOrder};
 use gear_core::time::Duration;
 
 use super::brokers::Brokers;

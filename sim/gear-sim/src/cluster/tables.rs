@@ -11,8 +11,8 @@ use gear_connectors::files;
 use gear_connectors::model::ModelDisk;
 use gear_core::api::{ProcessContext, States, TableProcess, ValueState};
 use gear_core::common::dag::scale;
-use gear_core::control::{AppSpec, LaunchOrder};
 use gear_core::dsl::{App, Job, Settings};
+use gear_core::protocol::control::{AppSpec, LaunchOrder};
 use gear_core::time::{Duration, EventTime};
 
 use super::versions::Version;

@@ -1,6 +1,6 @@
 //! The versions of a simulated app: other code, another parallelism, and code that cannot start.
 
-use gear_core::control::{AppSpec, Role};
+use gear_core::protocol::control::{AppSpec, Role};
 
 use crate::random::mix;
 

@@ -6,7 +6,7 @@
 use gear_connectors::model::ModelDisk;
 use gear_core::effect::Place;
 use gear_core::host::Faults;
-use gear_core::message::Input;
+use gear_core::protocol::message::Input;
 use gear_core::time::Duration;
 
 use super::world::{Event, World};

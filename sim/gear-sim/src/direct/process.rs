@@ -11,7 +11,7 @@ use gear_core::executor::{Activity, Executor, Program};
 use gear_core::flow::chain::push::Guard;
 use gear_core::host::Faults;
 use gear_core::id::{ExecutorId, TaskId};
-use gear_core::message::Input;
+use gear_core::protocol::message::Input;
 use gear_core::task::{QuarantinePolicy, TaskOptions, World};
 use gear_core::time::{EventTime, Time, WallTime};
 

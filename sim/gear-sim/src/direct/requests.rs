@@ -3,7 +3,7 @@
 use gear_core::effect::{IoError, IoRequest, Place, Question};
 use gear_core::host::Faults;
 use gear_core::id::{TaskId, Token};
-use gear_core::message::Input;
+use gear_core::protocol::message::Input;
 
 use super::guard::catch;
 use super::world::{Event, World};

@@ -1,10 +1,10 @@
 //! How the trace records the inputs and effects of the machines in the embedded process.
 
 use gear_core::effect::{Effect, IoRequest, StoreReply, StoreRequest};
-use gear_core::message::{Input, Item, Message};
+use gear_core::protocol::message::{Input, Item, Message};
+use gear_core::protocol::wire::encode_message;
+use gear_core::protocol::wire::stream::kind;
 use gear_core::time::Time;
-use gear_core::wire::encode_message;
-use gear_core::wire::stream::kind;
 
 use crate::trace::{Trace, shown};
 

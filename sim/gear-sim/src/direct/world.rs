@@ -11,7 +11,7 @@ use gear_core::effect::{Effect, IoError, IoRequest, Place, StoreReply, StoreRequ
 use gear_core::executor::Activity;
 use gear_core::host::Faults;
 use gear_core::id::{ExecutorId, TaskId, Token};
-use gear_core::message::{Input, Message};
+use gear_core::protocol::message::{Input, Message};
 use gear_core::time::{Time, WallTime};
 
 use super::backfill::Backfill;

@@ -1,7 +1,7 @@
 //! The audit of the channels finds no difference: no frame is missing, and both ends of a channel
 //! have counted and hashed the same records in each epoch.
 
-use gear_core::link::LinkFigures;
+use gear_core::protocol::link::LinkFigures;
 
 /// Judges the counts of a link.
 ///

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gear_core::checkpoint::TaskKey;
 use gear_core::flow::state::lsm::is_sst_file;
 use gear_core::id::Epoch;
-use gear_core::message::ObjectRef;
+use gear_core::protocol::message::ObjectRef;
 
 /// The rare state in which one object has replaced the last ones of a task.
 const MERGED: &str = "a task merged the last changes of its state";

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use gear_core::common::limits::CHANNEL_WINDOW_BYTES;
 use gear_core::id::{Attempt, ChannelId};
-use gear_core::message::{Item, Message};
+use gear_core::protocol::message::{Item, Message};
 use gear_core::time::EventTime;
 
 /// What the oracle has seen of the channels of all processes.

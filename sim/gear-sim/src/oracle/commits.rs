@@ -10,7 +10,7 @@ use gear_core::effect::{StoreReply, StoreRequest};
 use gear_core::flow::chain::push::Quarantined;
 use gear_core::flow::logic::source::{as_given, claim_of, is_in_any_order};
 use gear_core::id::{AppTerm, Epoch, LogNumber};
-use gear_core::message::{ObjectRef, Partition};
+use gear_core::protocol::message::{ObjectRef, Partition};
 use gear_core::task::decode_quarantine;
 
 use super::at_most_once::Claims;
@@ -471,7 +471,7 @@ fn described(bytes: &[u8]) -> (u64, u32) {
 mod tests {
     use gear_core::checkpoint::record::{ClosedRecord, object_name};
     use gear_core::checkpoint::{Identity, TaskKey};
-    use gear_core::message::TaskSnapshot;
+    use gear_core::protocol::message::TaskSnapshot;
     use gear_core::task::{QuarantineGroup, encode_quarantine};
 
     use super::*;

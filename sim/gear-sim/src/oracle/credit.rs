@@ -6,7 +6,7 @@
 //! both ends at the same moment, which the engine cannot.
 
 use gear_core::common::limits::CHANNEL_WINDOW_BYTES;
-use gear_core::link::{ReceiverFigures, SenderFigures};
+use gear_core::protocol::link::{ReceiverFigures, SenderFigures};
 
 /// Judges the counts of both ends of a channel, of the same attempt and at the same moment.
 ///

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::common::limits::TERMS_PER_APP;
-use gear_core::control::AppSpec;
 use gear_core::id::{AppId, AppTerm};
-use gear_core::message::Partition;
+use gear_core::protocol::control::AppSpec;
+use gear_core::protocol::message::Partition;
 
 use super::output::{Rows as Found, exact};
 use crate::workload::encode;

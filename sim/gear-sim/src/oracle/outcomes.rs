@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::control::AppOutcome;
 use gear_core::id::AppId;
+use gear_core::protocol::control::AppOutcome;
 
 use super::gone::names_choices;
 

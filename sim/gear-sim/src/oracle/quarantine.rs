@@ -2,7 +2,7 @@
 //! deleted.
 
 use gear_core::flow::chain::push::Quarantined;
-use gear_core::message::ReplayCounts;
+use gear_core::protocol::message::ReplayCounts;
 use gear_core::task::QuarantineGroup;
 
 use super::{counted, once};

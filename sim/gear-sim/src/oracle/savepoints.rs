@@ -62,7 +62,7 @@ pub fn judge(name: &str, epoch: Epoch, store: &Store) -> Result<(), String> {
 mod tests {
     use gear_core::checkpoint::TaskKey;
     use gear_core::effect::StoreRequest;
-    use gear_core::message::{Partition, TaskSnapshot};
+    use gear_core::protocol::message::{Partition, TaskSnapshot};
 
     use super::*;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::control::{AppOutcome, AppSpec, DesiredState};
 use gear_core::id::{AppId, Epoch, RequestId};
+use gear_core::protocol::control::{AppOutcome, AppSpec, DesiredState};
 
 use super::outcomes::Outcomes;
 use crate::cluster::KnownApp;

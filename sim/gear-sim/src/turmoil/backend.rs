@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use gear_core::control::Reason;
+use gear_core::protocol::control::Reason;
 use gear_core::time::{Duration, Time};
 use tokio::task::AbortHandle;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use gear_core::control::{AppSpec, LaunchOrder, ProcessId};
 use gear_core::id::AppId;
+use gear_core::protocol::control::{AppSpec, LaunchOrder, ProcessId};
 use gear_core::time::Duration;
 use gear_net::{ChildEvents, Children, Listener, Transport};
 use tokio::task::{AbortHandle, JoinSet};

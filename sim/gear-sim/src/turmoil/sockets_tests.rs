@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use gear_core::control::Address;
+use gear_core::protocol::control::Address;
 use gear_net::conformance::{self, CASES, Case};
 use gear_net::{Chopped, Listener, Transport};
 use tokio::sync::mpsc::unbounded_channel;

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
 
-use gear_core::control::Address;
+use gear_core::protocol::control::Address;
 use gear_net::halves::{TokioRead, TokioWrite};
 use gear_net::{Connection, Listener, Transport};
 use turmoil::net::tcp::{OwnedReadHalf, OwnedWriteHalf};

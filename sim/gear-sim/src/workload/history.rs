@@ -6,7 +6,7 @@ use gear_core::api::source::{
 };
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::EventTime;
 
 use super::source::{Entry, Rows};

@@ -10,7 +10,7 @@ use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::effect::IoRequest;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 
 use super::{Row, encode};
 

@@ -8,7 +8,9 @@ use std::net::{TcpListener, TcpStream};
 
 use gear_core::common::limits::{BATCH_BYTES, CHANNEL_WINDOW_BYTES};
 use gear_core::id::{Attempt, ChannelId, Epoch};
-use gear_core::wire::frame::{FrameHeader, FrameKind, HEADER_BYTES, IncomingFrame, encode_header};
+use gear_core::protocol::wire::frame::{
+    FrameHeader, FrameKind, HEADER_BYTES, IncomingFrame, encode_header,
+};
 
 use super::raw::{self, RECORD};
 use super::{launch, rate, records, used};

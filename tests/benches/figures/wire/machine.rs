@@ -6,10 +6,10 @@ use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
 use gear_connectors::os::OsFiles;
-use gear_core::control::{LaunchOrder, ProcessId};
 use gear_core::effect::{IoError, IoRequest, StoreReply, StoreRequest};
 use gear_core::host::process::{DiskReply, DiskRequest};
 use gear_core::id::TaskId;
+use gear_core::protocol::control::{LaunchOrder, ProcessId};
 use gear_net::clock::SystemClock;
 use gear_net::{ChildEvents, Children, Disk, Drivers, Io, Platform, Store, Transport};
 use gear_node::CatchPanic;

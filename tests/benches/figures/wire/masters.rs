@@ -2,19 +2,19 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use gear_core::control::{
-    Address, AppOrders, AppOutcome, ControlMessage, DesiredState, Grant, Peer, ProcessState,
-};
 use gear_core::executor::Activity;
 use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::host::{AppProcess, NoFaults};
 use gear_core::id::{AppTerm, ConnectionId, ExecutorId, MasterTerm, NodeId};
-use gear_core::link::handshake::{Hello, Welcome};
+use gear_core::protocol::control::{
+    Address, AppOrders, AppOutcome, ControlMessage, DesiredState, Grant, Peer, ProcessState,
+};
+use gear_core::protocol::link::handshake::{Hello, Welcome};
+use gear_core::protocol::wire::decode_message;
+use gear_core::protocol::wire::message::message_kind;
+use gear_core::protocol::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 use gear_core::task::World;
 use gear_core::time::Time;
-use gear_core::wire::decode_message;
-use gear_core::wire::message::message_kind;
-use gear_core::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 
 /// The node id of the scripted masters.
 pub(crate) const MASTERS: NodeId = NodeId(1);

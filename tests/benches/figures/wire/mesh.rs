@@ -5,7 +5,7 @@ use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::dsl::App;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 
 use super::{EPOCHS, MEASURED, Printed, rate, records, run_job};
 use crate::latency::nanos;

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use gear_core::control::{AppStatus, ClientRequest, Reply};
 use gear_core::id::{AppId, Epoch};
+use gear_core::protocol::control::{AppStatus, ClientRequest, Reply};
 use gear_sim::Difference;
 
 use super::plan::Fault;

@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use gear_core::control::{AppOutcome, ClientRequest, Reply};
+use gear_core::protocol::control::{AppOutcome, ClientRequest, Reply};
 use gear_tests::chaos::Endless;
 use gear_tests::chaos::job::{self, Options};
 use gear_tests::cluster::Cluster;

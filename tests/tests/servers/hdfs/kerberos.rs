@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use gear_core::control::AppOutcome;
+use gear_core::protocol::control::AppOutcome;
 use gear_node::store::CheckpointStore;
 use gear_tests::chaos::job::{self, Options};
 use gear_tests::cluster::Cluster;

@@ -10,7 +10,7 @@ use gear_connectors::os::OsFiles;
 use gear_core::api::source::{
     Advance, ReadOrder, Source as _, SourceConnector as _, SourceContext,
 };
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::{EventTime, Time, WallTime};
 use gear_tests::process::{Room, Running};
 use gear_tests::services::Services;

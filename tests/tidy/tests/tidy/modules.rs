@@ -174,7 +174,7 @@ fn imports_are_found_in_all_their_forms() {
                 // crate::comment\nfn of(it: &crate::task::Task) { super::super::link::open() }\n\
                 use super::sibling;\n#[cfg(test)]\nuse crate::only_a_test;\n\
                 #[cfg(test)]\nmod checks;\n#[cfg(test)]\nmod tests {\n    use crate::a_test;\n}\n\
-                pub use gear_core::control::Peer;\n";
+                pub use gear_core::protocol::control::Peer;\n";
     let (code, test_modules) = without_tests(text);
     assert_eq!(test_modules, ["checks"]);
     let names: Vec<String> = imported(&code, 2, "gear_core::").into_iter().collect();

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use gear_core::api::source::{Advance, Source, SourceConnector};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 
 use super::rotation::{LOG, lines, more, start};
 use crate::files::source::tests::reading::{Read, cx, line, new, pass, saved, text};

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use gear_core::api::Files;
 use gear_core::api::source::{Source, SourceConnector};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 
 use super::rotation::{LOG, ROTATION, Rotation, lines, more, sorted, start};
 use crate::files::follow::listing::LogFile;

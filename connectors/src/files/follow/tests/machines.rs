@@ -2,7 +2,7 @@
 
 use gear_core::api::Files;
 use gear_core::api::source::{Source, SourceConnector};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 
 use super::rotation::{LOG, lines, sorted, start};
 use crate::files::follow::trail::Trail;

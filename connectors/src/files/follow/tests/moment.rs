@@ -3,7 +3,7 @@
 use gear_core::api::source::{Advance, Source, SourceConnector};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use proptest::prelude::*;
 
 use super::rotation::{LOG, ROTATION, Rotation, lines, more, recovered, start};

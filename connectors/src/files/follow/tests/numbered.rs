@@ -1,7 +1,7 @@
 //! Logs whose old files have a number or a date before their extension: `app.1.log` and `app.log`.
 
 use gear_core::api::source::{Advance, Source, SourceConnector};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 
 use super::rotation::{
     LOG, ROTATION, Rotation, lines, more, of_an_earlier_version, recovered, sorted, start,

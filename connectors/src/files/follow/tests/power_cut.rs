@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use gear_core::api::source::{Advance, Source as _, SourceConnector as _};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use proptest::prelude::*;
 
 use super::rotation::{LOG, Rotation, lines, more, start};

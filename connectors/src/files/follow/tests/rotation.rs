@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gear_core::api::source::{Source, SourceConnector};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use proptest::prelude::*;
 
 use crate::faults::{Fault, Faults, NoFaults};

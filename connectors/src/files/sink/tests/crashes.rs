@@ -8,7 +8,7 @@ use gear_core::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::effect::{IoErrorKind, IoRequest};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};
 use proptest::prelude::*;
 

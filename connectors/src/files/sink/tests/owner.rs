@@ -5,7 +5,7 @@ use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};
 
 use crate::faults::{Fault, Faults, NoFaults};

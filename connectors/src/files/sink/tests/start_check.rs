@@ -3,7 +3,7 @@
 use gear_core::api::sink::{IoQueue, Sink, SinkConnector, SinkContext};
 use gear_core::common::limits::EPOCHS_SKIPPED_AT_FALL_BACK;
 use gear_core::id::Epoch;
-use gear_core::message::Pending;
+use gear_core::protocol::message::Pending;
 use gear_core::time::{Time, WallTime};
 
 use super::crashes::{META, alone, visible};

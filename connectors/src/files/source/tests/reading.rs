@@ -5,7 +5,7 @@ use std::cell::Cell;
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::{Time, WallTime};
 use proptest::prelude::*;
 

@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use gear_core::api::Record;
 use gear_core::api::source::{Advance, Source, SourceConnector};
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 
 use crate::files::source::tests::reading::{ComesAndGoes, Read, cx, line, new, read, saved, text};
 use crate::files::text::decoded::Coded;

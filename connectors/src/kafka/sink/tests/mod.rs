@@ -18,7 +18,7 @@ use gear_core::api::sink::{
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch, Token};
-use gear_core::message::{ObjectRef, Pending};
+use gear_core::protocol::message::{ObjectRef, Pending};
 use gear_core::time::{EventTime, Time, WallTime};
 
 use super::{KafkaSink, KafkaWriter};

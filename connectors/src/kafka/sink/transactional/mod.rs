@@ -35,7 +35,7 @@ use gear_core::api::sink::{Answered, Request, SinkContext, SinkTask, Waiting};
 use gear_core::effect::{Blob, IoError};
 use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch, Token};
-use gear_core::message::{ObjectRef, Pending};
+use gear_core::protocol::message::{ObjectRef, Pending};
 use gear_core::time::Time;
 
 use super::Choices;

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use gear_core::api::Record;
 use gear_core::api::source::{Advance, ReadOrder, Source, SourceConnector, SourceContext};
 use gear_core::effect::IoErrorKind;
-use gear_core::message::Partition;
+use gear_core::protocol::message::Partition;
 use gear_core::time::{EventTime, Time, WallTime, millis};
 
 use super::reader::PATIENCE;

@@ -19,7 +19,6 @@ use core::ops::Range;
 use crate::api::record::{Meta, Record, encoded};
 use crate::api::sink::Answered;
 use crate::api::source::ConnectorFigure;
-use crate::batch::Batch;
 use crate::common::limits::{
     BATCH_BYTES, QUESTION_RETRIES_DEFAULT, QUESTION_TIMEOUT_DEFAULT, QUESTIONS_AT_ONCE_DEFAULT,
 };
@@ -29,7 +28,8 @@ use crate::flow::logic::{Assignment, Cx, Logic, SnapshotOrder, SnapshotOutline, 
 use crate::flow::outputs::Outputs;
 use crate::flow::state::{SnapshotReader, SnapshotWriter};
 use crate::id::{Epoch, Token};
-use crate::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, WAITING_RECORDS};
+use crate::protocol::batch::Batch;
+use crate::protocol::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, WAITING_RECORDS};
 use crate::request::{Blob, IoError, Service, answer_now};
 use crate::time::{Duration, EventTime, Time};
 use requests::{AnsweredRecord, AskRequests};

@@ -26,7 +26,7 @@ use crate::flow::logic::{SnapshotOrder, SnapshotOutline};
 use crate::flow::state::saved::{begin_table_snapshot, restore};
 use crate::flow::state::{EntryId, SnapshotReader, SnapshotWriter, Table};
 use crate::id::{Epoch, Token};
-use crate::metrics::{REQUESTS_BUSY, RESPONSE_TIME, SERVICE_SILENCE};
+use crate::protocol::metrics::{REQUESTS_BUSY, RESPONSE_TIME, SERVICE_SILENCE};
 use crate::request::{Blob, FirstAnswer, IoError, IoRequest, Question};
 use crate::time::{Duration, EventTime, Time};
 

@@ -31,7 +31,7 @@ use crate::flow::outputs::Outputs;
 use crate::flow::state::saved::OperatorState;
 use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter, SourceState};
 use crate::id::Epoch;
-use crate::pace::{LeadLimit, SourceClock, SourceStanding};
+use crate::protocol::pace::{LeadLimit, SourceClock, SourceStanding};
 use crate::stand_in::{AnyReader, SourceOrStandIn};
 use crate::time::{Duration, EventTime, Time, WallTime};
 

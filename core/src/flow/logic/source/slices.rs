@@ -6,10 +6,10 @@ use super::SourceLogic;
 use super::pacer::ReadPacer;
 use crate::api::record::{Meta, Record, type_name};
 use crate::api::source::{Advance, Source, SourceContext};
-use crate::batch::inlined::holding;
 use crate::flow::chain::push::Push;
 use crate::flow::logic::at_most_once::ReadClaims;
 use crate::flow::logic::{Cx, PollResult};
+use crate::protocol::batch::inlined::holding;
 use crate::stand_in::{AnyReader, SourceOrStandIn};
 use crate::time::{EventTime, Time};
 

@@ -14,7 +14,7 @@ use crate::api::source::{
 use crate::clock::PartitionClocks;
 use crate::common::limits::UNANSWERED_AFTER;
 use crate::flow::chain::push::Push;
-use crate::pace::{SourceClock, SourceStanding};
+use crate::protocol::pace::{SourceClock, SourceStanding};
 use crate::time::{EventTime, Time};
 
 /// What followers need to know of these clocks.

@@ -5,9 +5,9 @@ use core::marker::PhantomData;
 
 use super::late::{LateRecord, MissedResults};
 use crate::api::record::{Record, encoded};
-use crate::batch::{Batch, Mark};
 use crate::common::limits::RECORDS_PER_SLICE;
 use crate::flow::chain::push::QuarantineCause;
+use crate::protocol::batch::{Batch, Mark};
 use crate::time::EventTime;
 
 /// What an operator has emitted and the chain behind it has not yet taken.

@@ -30,7 +30,6 @@ use crate::api::record::{Meta, Record, type_name};
 use crate::api::source::ConnectorFigure;
 use crate::api::table::TableCopy;
 use crate::api::window::{NEXT_RESULT, WINDOW_END, WINDOW_KEYS};
-use crate::batch::Batch;
 use crate::common::fault::Fault;
 use crate::common::limits::BATCH_BYTES;
 use crate::flow::chain::push::{Guard, Push, Quarantined, ReplayOutcome, guarded};
@@ -42,6 +41,7 @@ use crate::flow::state::pages::Paging;
 use crate::flow::state::saved::OperatorState;
 use crate::flow::state::{Cache, SnapshotReader, SnapshotWriter};
 use crate::id::Epoch;
+use crate::protocol::batch::Batch;
 use crate::time::{EventTime, MICRO, WallTime};
 
 /// The port of an operator's second output: the side output of a process, the late records of

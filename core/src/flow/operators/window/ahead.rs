@@ -12,13 +12,13 @@ use super::pane::Pane;
 use super::{WindowStep, add_to_pane};
 use crate::api::key::Key;
 use crate::api::record::{Meta, Record};
-use crate::batch::PeekedRecord;
 use crate::flow::chain::tail::KeyFn;
 use crate::flow::logic::stateful::{EmittedRecords, StatefulOperator};
 use crate::flow::logic::{Cx, Work};
 use crate::flow::operators::aggregate::mergeable::WindowAggregator;
 use crate::flow::operators::window::triggers::Results;
 use crate::flow::state::AHEAD;
+use crate::protocol::batch::PeekedRecord;
 
 impl<T, K, KF, A, R> WindowStep<T, K, KF, A, R>
 where

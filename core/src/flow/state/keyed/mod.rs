@@ -47,10 +47,10 @@ use crate::api::key::Key;
 use crate::api::process::Timer;
 use crate::api::record::Record;
 use crate::api::state::State;
-use crate::batch::inlined;
 use crate::common::fault::Fault;
 use crate::flow::logic::{SnapshotOrder, SnapshotOutline};
 use crate::id::Epoch;
+use crate::protocol::batch::inlined;
 use crate::time::{Duration, EventTime, WallTime};
 
 const IS_LIVE: &str = "invariant: a handle is not used after its entry was removed";

@@ -13,10 +13,10 @@ use super::PerWindow;
 use crate::api::key::Key;
 use crate::api::state::State;
 use crate::api::window::Window;
-use crate::batch::inlined;
 use crate::flow::state::panes::{PaneTables, WindowId};
 use crate::flow::state::storage::EntryStorage;
 use crate::flow::state::table::AHEAD;
+use crate::protocol::batch::inlined;
 use crate::time::EventTime;
 
 /// The most panes that wait for the value of a slide. The task does nothing else while they get

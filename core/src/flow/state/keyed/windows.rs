@@ -8,12 +8,12 @@ use crate::api::key::Key;
 use crate::api::process::Timer;
 use crate::api::state::State;
 use crate::api::window::Window;
-use crate::batch::PeekedRecord;
 use crate::common::fault::Fault;
 use crate::common::limits::RECORDS_PER_SLICE;
 use crate::flow::state::panes::{PaneTables, WindowId};
 use crate::flow::state::storage::EntryStorage;
 use crate::flow::state::table::AHEAD;
+use crate::protocol::batch::PeekedRecord;
 use crate::time::EventTime;
 
 /// A value for each window and key. A window is named by its start.

@@ -3,7 +3,7 @@
 
 use alloc::vec::Vec;
 
-use crate::batch::prefetch;
+use crate::protocol::batch::prefetch;
 
 const BUCKET: usize = 32;
 /// Odd numbers, each of which chooses the bit of a hash in one word of its bucket. They are those

@@ -13,13 +13,13 @@ use super::window_table::{PaneEntry, TableUse};
 use crate::api::key::{Key, KeyArena, Scoped};
 use crate::api::record::Record;
 use crate::api::state::State;
-use crate::batch::prefetch;
 use crate::flow::state::epochs::ScanNeeds;
 use crate::flow::state::group::{CHUNK, EntryChange};
 use crate::flow::state::scan::ENTRY_BYTES;
 use crate::flow::state::snapshot::{SnapshotWriter, put_entry};
 use crate::flow::state::table::EntryId;
 use crate::id::Epoch;
+use crate::protocol::batch::prefetch;
 use crate::time::EventTime;
 
 /// A block is full if it has less room than this: most entries are shorter.

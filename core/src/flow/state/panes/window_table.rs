@@ -4,8 +4,8 @@ use alloc::vec::Vec;
 use core::mem;
 
 use crate::api::key::{Key, KeyArena};
-use crate::batch::prefetch;
 use crate::flow::state::group::{CHUNK, WriteStamp};
+use crate::protocol::batch::prefetch;
 use crate::time::EventTime;
 
 /// Slots of the smallest index. A job can have very many windows with one key each.

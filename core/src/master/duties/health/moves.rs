@@ -4,13 +4,13 @@ use alloc::format;
 use alloc::string::String;
 
 use super::HostHealth;
-use crate::control::{DesiredState, ProcessId, Role};
 use crate::id::{AppId, NodeId};
 use crate::master::duties::drain::{is_settled, move_to};
 use crate::master::duties::placement::request;
 use crate::master::duties::versions::room::FreeRoom;
 use crate::master::duties::{LeaderView, StateChange};
 use crate::master::state::App;
+use crate::protocol::control::{DesiredState, ProcessId, Role};
 
 /// Why an executor on this node counts as lost; none if it stays. It stays as long as its app
 /// master is there as well, which reaches it, and if no other node could run it.

@@ -5,12 +5,12 @@
 //! version finds the last of them in the commit log, and reports it with the term that has
 //! committed it.
 
-use crate::control::{AppOutcome, FoundEpoch};
 use crate::crdt::Max;
 use crate::id::{AppId, AppTerm};
 use crate::master::duties::apps::LastReport;
 use crate::master::duties::{StateChange, VersionIndex};
 use crate::master::state::App;
+use crate::protocol::control::{AppOutcome, FoundEpoch};
 
 impl VersionIndex<'_> {
     /// Credits the epoch that an app has found to the earlier version that has committed it.

@@ -4,12 +4,12 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::common::collect::CollectMap;
-use crate::control::{AppOutcome, AppSpec, ProcessId, Role};
 use crate::crdt::Lattice;
 use crate::id::{AppId, ExecutorId, NodeId};
 use crate::master::duties::drain::remove;
 use crate::master::duties::{LeaderView, StateChange};
 use crate::master::state::{App, Assignment, State, WorkerIncarnation};
+use crate::protocol::control::{AppOutcome, AppSpec, ProcessId, Role};
 
 /// True if a version of an app can take over executors of the one before. They know its token.
 pub(super) fn takes_over(app: &App, before: &App) -> bool {

@@ -3,10 +3,10 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use crate::control::EarlierVersions;
 use crate::id::{AppId, Epoch};
 use crate::master::duties::{AppReports, StateChange};
 use crate::master::state::{App, State};
+use crate::protocol::control::EarlierVersions;
 
 /// The versions of all apps, as one decision finds them.
 pub(in crate::master::duties) struct VersionIndex<'a> {

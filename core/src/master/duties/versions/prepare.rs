@@ -15,11 +15,11 @@ use alloc::format;
 
 use super::handover::takes_over;
 use super::restart::EXIT_PATIENCE;
-use crate::control::{DesiredState, ProcessId, Role};
 use crate::id::AppId;
 use crate::master::duties::requests::on_wish;
 use crate::master::duties::{LeaderView, StateChange, WaitReasons};
 use crate::master::state::{App, Assignment, State};
+use crate::protocol::control::{DesiredState, ProcessId, Role};
 
 /// The app whose place this one is to take, as long as that app runs on.
 pub(in crate::master::duties) fn runs_on<'a>(

@@ -8,11 +8,11 @@ use super::prepare::prepare;
 use super::update::takeover;
 use crate::common::fault::{Fault, Faults};
 use crate::common::limits::TERMS_PER_APP;
-use crate::control::{AppOutcome, AppSpec, DesiredState, ProcessId, Reply, Role};
 use crate::id::{AppId, AppTerm, ExecutorId, RequestId};
 use crate::master::duties::requests::{admit, answered, done, on_wish, own_folder};
 use crate::master::duties::{LeaderView, StateChange, WaitReasons};
 use crate::master::state::{App, AppMasterRecord, Assignment, State};
+use crate::protocol::control::{AppOutcome, AppSpec, DesiredState, ProcessId, Reply, Role};
 use crate::time::{Duration, Time};
 
 /// How long an app may take to stop when it is restarted. It should stop with one last epoch, so

@@ -14,13 +14,13 @@ use core::{mem, slice};
 
 use super::handover::{is_renamed, takes_over};
 use crate::common::collect::CollectMap;
-use crate::control::{DesiredState, ProcessId, Resources};
 use crate::id::{AppId, NodeId};
 use crate::master::duties::placement::{needs, request};
 use crate::master::duties::requests::known;
 use crate::master::duties::supervision::BINARY_NODES_MAX;
 use crate::master::duties::{LeaderView, StateChange, WorkerReports};
 use crate::master::state::{App, State};
+use crate::protocol::control::{DesiredState, ProcessId, Resources};
 use crate::scheduler::{Answer, Candidate, Request, Scheduler, covers, difference, sum};
 use crate::time::Time;
 
@@ -406,13 +406,13 @@ fn product(one: Resources, count: u32) -> Resources {
 mod tests {
     use super::*;
     use crate::common::fault::NoFaults;
-    use crate::control::{Address, AppSpec, ProcessState, Role, WorkerReport};
     use crate::crdt::{Max, Register, Stamp};
     use crate::id::{ExecutorId, Incarnation, MasterTerm};
     use crate::master::duties::{
         AppReports, HeardWorkers, HostHealth, InputLocality, RecentFailures, VersionIndex,
     };
     use crate::master::state::{Assignment, Submission, WorkerIncarnation};
+    use crate::protocol::control::{Address, AppSpec, ProcessState, Role, WorkerReport};
 
     fn slots(slots: u32) -> Resources {
         Resources { slots, memory: 0 }

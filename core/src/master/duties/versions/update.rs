@@ -9,7 +9,6 @@ use super::prepare::runs_on;
 use super::room::FreeRoom;
 use crate::common::fault::{Fault, Faults};
 use crate::common::limits::RESTARTS_MAX;
-use crate::control::{AppOutcome, AppSpec, DesiredState, JobArguments, Reply};
 use crate::crdt::Max;
 use crate::id::{AppId, RequestId};
 use crate::master::duties::autoscaling::granted;
@@ -20,6 +19,7 @@ use crate::master::duties::requests::{
 };
 use crate::master::duties::{LeaderView, StateChange};
 use crate::master::state::{App, State, Submission};
+use crate::protocol::control::{AppOutcome, AppSpec, DesiredState, JobArguments, Reply};
 use crate::request::Level;
 use crate::scheduler::Answer;
 

@@ -19,9 +19,9 @@ use super::Updates;
 use super::world::{CLUSTER, World};
 use crate::common::fault::NoFaults;
 use crate::common::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
-use crate::control::Address;
 use crate::crdt::{Register, Stamp};
 use crate::id::{Incarnation, MasterTerm, NodeId, Token};
+use crate::protocol::control::Address;
 use crate::request::{DiskReply, DiskRequest};
 use crate::time::{Duration, Time, millis, seconds};
 

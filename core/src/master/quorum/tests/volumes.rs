@@ -10,8 +10,8 @@ use super::super::{Formation, VotersError};
 use super::random::restart;
 use super::world::{Weather, World};
 use crate::common::fault::NoFaults;
-use crate::control::{Address, VoteClaim};
 use crate::id::{Incarnation, NodeId};
+use crate::protocol::control::{Address, VoteClaim};
 use crate::time::{Time, millis, seconds};
 
 const SEEDS: u64 = 60;

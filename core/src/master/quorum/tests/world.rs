@@ -16,8 +16,8 @@ use super::super::{
 use super::Updates;
 use crate::common::fault::Faults;
 use crate::common::random::Random;
-use crate::control::{Address, VoteClaim};
 use crate::id::{Incarnation, MasterTerm, NodeId, Token};
+use crate::protocol::control::{Address, VoteClaim};
 use crate::request::{DiskReply, DiskRequest};
 use crate::time::{Duration, Time, millis};
 

@@ -14,8 +14,8 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use gear_core::control::ClusterStatus;
 use gear_core::id::NodeId;
+use gear_core::protocol::control::ClusterStatus;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 
@@ -387,7 +387,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::sync::Arc;
 
-    use gear_core::control::Address;
+    use gear_core::protocol::control::Address;
 
     use super::*;
     use crate::cluster::api::Backend as _;

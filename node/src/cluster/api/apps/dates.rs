@@ -13,7 +13,7 @@ use std::{fs, io};
 use axum::Json;
 use axum::extract::State;
 use gear_connectors::internal::durable::{self, SHARED_FILE};
-use gear_core::control::AppStatus;
+use gear_core::protocol::control::AppStatus;
 use tokio::runtime::Handle;
 
 use super::TAG;
@@ -245,8 +245,8 @@ pub(crate) async fn list(
 
 #[cfg(test)]
 mod tests {
-    use gear_core::control::AppOutcome;
     use gear_core::id::{AppId, NodeId};
+    use gear_core::protocol::control::AppOutcome;
     use tempfile::TempDir;
 
     use super::*;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use gear_core::change::StreamTypes;
-use gear_core::control::{AppSpec, AppStatus};
+use gear_core::protocol::control::{AppSpec, AppStatus};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::binaries;
@@ -197,7 +197,7 @@ impl Describer {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::link::handshake::Versions;
+    use gear_core::protocol::link::handshake::Versions;
 
     use super::*;
     use crate::cluster::api::tests::double::{Double, api, description, keep_job, known_job};

@@ -9,8 +9,8 @@ use axum::extract::{Path, State};
 use futures_util::TryStreamExt as _;
 use gear_core::checkpoint::history::History;
 use gear_core::checkpoint::record::FOLDER as LOG;
-use gear_core::control::{AppSpec, AppStatus};
 use gear_core::id::Epoch;
+use gear_core::protocol::control::{AppSpec, AppStatus};
 use object_store::{ObjectMeta, ObjectStore as _};
 
 use super::TAG;
@@ -294,7 +294,8 @@ mod tests {
     fn output_waits_until_the_app_has_stopped_with_its_epoch() {
         use gear_core::checkpoint::record::{EpochRecord, TaskKey};
         let task = TaskKey { uid: "out".into(), index: 0, parallelism: 1 };
-        let sink = gear_core::message::TaskSnapshot { pending: vec![1], ..Default::default() };
+        let sink =
+            gear_core::protocol::message::TaskSnapshot { pending: vec![1], ..Default::default() };
         let waits = |tasks, closed| {
             let record = EpochRecord { epoch: Epoch(7), tasks, ..EpochRecord::default() };
             let epochs = vec![(gear_core::id::LogNumber(1), record)];

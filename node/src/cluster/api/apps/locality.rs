@@ -8,8 +8,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use gear_core::control::{AppSpec, ClientRequest, ClusterStatus};
 use gear_core::id::NodeId;
+use gear_core::protocol::control::{AppSpec, ClientRequest, ClusterStatus};
 use serde::Deserialize;
 use tokio::time::timeout;
 use url::Url;

@@ -20,9 +20,9 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use gear_core::control::{AppOutcome, AppStatus, ClientRequest, DesiredState};
 use gear_core::host::process::{Answer, Command};
-use gear_core::metrics::AppFigures;
+use gear_core::protocol::control::{AppOutcome, AppStatus, ClientRequest, DesiredState};
+use gear_core::protocol::metrics::AppFigures;
 use tokio::time::timeout;
 
 use super::Api;
@@ -322,7 +322,7 @@ pub(super) async fn restart(
     check_state(&api, &app).await?;
     let request = ClientRequest::Restart { app: app.app };
     match api.ask_once(id, request).await? {
-        gear_core::control::Reply::Submitted { app: new } => {
+        gear_core::protocol::control::Reply::Submitted { app: new } => {
             let arguments = app.spec.arguments.clone();
             let (app, name) = (new.0, app.name);
             Ok(Json(Submitted { app, name, arguments, ..Submitted::default() }))

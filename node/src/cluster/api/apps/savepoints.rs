@@ -8,10 +8,10 @@ use axum::extract::{Path, State};
 use futures_util::stream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use gear_core::common::limits::SAVEPOINT_DEADLINE;
-use gear_core::control::ReasonKind;
-use gear_core::control::{AppOutcome, AppStatus};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::Epoch;
+use gear_core::protocol::control::ReasonKind;
+use gear_core::protocol::control::{AppOutcome, AppStatus};
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 
 use super::TAG;

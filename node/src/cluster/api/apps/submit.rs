@@ -5,11 +5,11 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use gear_core::control::{
-    AppSpec, ClientRequest, ClusterStatus, JobArguments, Reply, Resources, WorkerStatus,
-};
 use gear_core::id::{AppTerm, NodeId, RequestId};
 use gear_core::master::duties::{EXECUTORS_PER_APP_MAX, lowest_inherited_term};
+use gear_core::protocol::control::{
+    AppSpec, ClientRequest, ClusterStatus, JobArguments, Reply, Resources, WorkerStatus,
+};
 
 use super::TAG;
 use super::binaries::spread;
@@ -348,8 +348,8 @@ fn spec(
 #[cfg(test)]
 mod tests {
     use gear_core::checkpoint::{EpochRecord, Record};
-    use gear_core::control::Address;
     use gear_core::id::{AppId, Epoch, Incarnation, MasterTerm, NodeId};
+    use gear_core::protocol::control::Address;
 
     use super::*;
     use crate::cluster::api::tests::double::{self, Double, api, description};
@@ -486,7 +486,7 @@ mod tests {
         let api = api(&double, Access::everybody(), None);
         let request = known_job(&api);
         let digest: Digest = request.binary.parse().expect("it is one");
-        let target = |job| gear_core::control::TargetId::of(job, "the table");
+        let target = |job| gear_core::protocol::control::TargetId::of(job, "the table");
         let job = Description { targets: [target("job")].into(), ..description() };
         let job_of = |arguments: &[String]| {
             let job = Description { arguments: arguments.into(), ..job.clone() };

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use gear_core::change::ChangeRequest;
-use gear_core::control::{ClientRequest, Decision, ExecutorRange, Reply};
+use gear_core::protocol::control::{ClientRequest, Decision, ExecutorRange, Reply};
 
 use super::preview::preview_of;
 use super::versions::change;

@@ -2,8 +2,8 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
-use gear_core::control::AppStatus;
 use gear_core::host::process::{Answer, Command};
+use gear_core::protocol::control::AppStatus;
 use serde_json::json;
 
 use crate::cluster::api::apps::TAG;
@@ -49,7 +49,7 @@ mod tests {
     use std::sync::Arc;
 
     use gear_core::change::StreamTypes;
-    use gear_core::control::{ClientRequest, ReplacedPart};
+    use gear_core::protocol::control::{ClientRequest, ReplacedPart};
 
     use super::*;
     use crate::cluster::api::changes::versions::update;

@@ -7,7 +7,7 @@ use gear_core::change::{
 };
 use gear_core::common::dag::PartError;
 use gear_core::common::dag::scale::find;
-use gear_core::control::{AppSpec, AppStatus, DROP_STATE, JobArguments};
+use gear_core::protocol::control::{AppSpec, AppStatus, DROP_STATE, JobArguments};
 
 use crate::cluster::api::apps::forgotten::check_state;
 use crate::cluster::api::{Api, Describer, Digest};

@@ -4,8 +4,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use gear_core::change::{ChangeRequest, UpdateScope, Versions};
 use gear_core::common::dag::{Graph, Kind, diff};
-use gear_core::control::{AppStatus, ClientRequest, DROP_STATE};
 use gear_core::id::AppId;
+use gear_core::protocol::control::{AppStatus, ClientRequest, DROP_STATE};
 
 use super::pause::describe_pause;
 use super::planning::{Planned, plan};
@@ -202,12 +202,12 @@ mod tests {
     use gear_core::api::sink::ObjectRef;
     use gear_core::checkpoint::record::TaskKey;
     use gear_core::checkpoint::{EpochRecord, Record};
-    use gear_core::control::Reply;
+    use gear_core::protocol::control::Reply;
 
     use gear_core::host::process::Answer;
     use gear_core::id::Epoch;
 
-    use gear_core::message::{Partition, TaskSnapshot};
+    use gear_core::protocol::message::{Partition, TaskSnapshot};
 
     use super::*;
     use crate::cluster::api::changes::versions;

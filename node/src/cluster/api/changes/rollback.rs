@@ -3,8 +3,8 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use gear_core::change::{ChangeRequest, Versions};
-use gear_core::control::{AppStatus, ClientRequest, Reply};
 use gear_core::id::{AppId, RequestId};
+use gear_core::protocol::control::{AppStatus, ClientRequest, Reply};
 
 use super::planning::refused;
 use super::versions::{change, repeated};
@@ -77,8 +77,8 @@ pub(crate) async fn rollback(
 mod tests {
     use std::sync::Arc;
 
-    use gear_core::control::AppOutcome;
     use gear_core::id::NodeId;
+    use gear_core::protocol::control::AppOutcome;
 
     use super::*;
     use crate::cluster::api::tests::double::{Double, api, running, versions};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gear_core::app::changed_parallelism;
-use gear_core::control::AppStatus;
 use gear_core::host::process::{Answer, Command};
+use gear_core::protocol::control::AppStatus;
 
 use super::versions::submitted;
 use crate::cluster::api::http::extract::Forwarded;
@@ -75,9 +75,9 @@ mod tests {
     use axum::extract::{Path, State};
     use gear_core::app::changed_version;
     use gear_core::checkpoint::record::{EpochRecord, Record, TaskKey};
-    use gear_core::control::{AppOutcome, ClientRequest};
     use gear_core::id::{AppId, Epoch};
-    use gear_core::message::TaskSnapshot;
+    use gear_core::protocol::control::{AppOutcome, ClientRequest};
+    use gear_core::protocol::message::TaskSnapshot;
 
     use super::*;
     use crate::cluster::api::changes::{preview, rollback, versions};

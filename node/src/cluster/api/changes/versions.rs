@@ -4,8 +4,8 @@
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use gear_core::change::{ChangeRequest, UpdateScope, Version, Versions};
-use gear_core::control::{AppSpec, AppStatus, ClientRequest, Reason, Reply};
 use gear_core::id::RequestId;
+use gear_core::protocol::control::{AppSpec, AppStatus, ClientRequest, Reason, Reply};
 
 use super::part::leave_executors;
 use super::planning::{Planned, plan};
@@ -206,8 +206,8 @@ pub(crate) async fn scale(
 mod tests {
     use std::sync::Arc;
 
-    use gear_core::control::AppOutcome;
     use gear_core::id::{AppId, Epoch, NodeId};
+    use gear_core::protocol::control::AppOutcome;
 
     use super::*;
     use crate::cluster::api::changes::rollback::rollback;

@@ -4,7 +4,7 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, header};
 use axum::middleware::Next;
 use axum::response::Response;
-use gear_core::control::JobArguments;
+use gear_core::protocol::control::JobArguments;
 
 use super::origins;
 use crate::cluster::api::Api;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::control::Address;
 use gear_core::id::NodeId;
+use gear_core::protocol::control::Address;
 use serde::de::DeserializeOwned;
 
 use crate::cluster::api::apps::{savepoints, submit};

@@ -5,8 +5,8 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use gear_core::control::ClientRequest;
 use gear_core::id::NodeId;
+use gear_core::protocol::control::ClientRequest;
 use serde::de::DeserializeOwned;
 
 use super::incidents::advised;
@@ -26,7 +26,9 @@ impl Api {
         let status = self.cluster().await?;
         let here = self.backend().here();
         let alive = || status.workers.values().filter(|it| it.alive || status.stale);
-        let sum = |of: fn(&gear_core::control::WorkerStatus) -> gear_core::control::Resources| {
+        let sum = |of: fn(
+            &gear_core::protocol::control::WorkerStatus,
+        ) -> gear_core::protocol::control::Resources| {
             alive().map(of).fold(ResourcesInfo::default(), |sum, it| ResourcesInfo {
                 slots: sum.slots.saturating_add(it.slots),
                 memory_bytes: sum.memory_bytes.saturating_add(it.memory),

@@ -13,7 +13,7 @@ use axum::Json;
 use axum::extract::Path;
 use futures_util::StreamExt as _;
 use gear_connectors::schemes::capabilities;
-use gear_core::control::AppSpec;
+use gear_core::protocol::control::AppSpec;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use gear_core::control::ClusterStatus;
+use gear_core::protocol::control::ClusterStatus;
 
 use crate::cluster::api::Api;
 use crate::cluster::security::{Principal, Role};

@@ -11,10 +11,10 @@ use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
-use gear_core::control::{
+use gear_core::id::MasterTerm;
+use gear_core::protocol::control::{
     AppStatus, AutoscalingStatus, Grant, ProcessId, Reason, ReasonKind, RemovalReason, Role,
 };
-use gear_core::id::MasterTerm;
 use serde::Deserialize;
 use tokio::time::timeout;
 
@@ -384,8 +384,8 @@ pub(crate) async fn list(
 
 #[cfg(test)]
 mod tests {
-    use gear_core::control::AppOutcome;
     use gear_core::id::NodeId;
+    use gear_core::protocol::control::AppOutcome;
 
     use super::*;
     use crate::cluster::api::tests::double::running;

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
-use gear_core::control::{AppOutcome, AppStatus};
+use gear_core::protocol::control::{AppOutcome, AppStatus};
 use tokio::time::timeout;
 
 use super::health;

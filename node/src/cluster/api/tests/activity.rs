@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use gear_core::control::AppOutcome;
 use gear_core::id::ProcessorId;
-use gear_core::metrics::{AppFigures, ProcessorFigures, ProcessorKind, Stage};
+use gear_core::protocol::control::AppOutcome;
+use gear_core::protocol::metrics::{AppFigures, ProcessorFigures, ProcessorKind, Stage};
 use serde_json::json;
 
 use super::double::{Double, api, figures, keep_job};

@@ -9,15 +9,15 @@ use async_trait::async_trait;
 use gear_core::app::QuarantineResult;
 use gear_core::checkpoint::{EpochRecord, Record};
 use gear_core::common::dag::{Graph, Kind, Processor};
-use gear_core::control::{
-    Address, AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, DesiredState, Grant,
-    ProcessId, ProcessState, Reason, Reply, Resources, Role, WorkerStatus,
-};
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId,
 };
-use gear_core::link::handshake::VERSIONS;
+use gear_core::protocol::control::{
+    Address, AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, DesiredState, Grant,
+    ProcessId, ProcessState, Reason, Reply, Resources, Role, WorkerStatus,
+};
+use gear_core::protocol::link::handshake::VERSIONS;
 use gear_core::task::ReplayCounts;
 use tempfile::TempDir;
 
@@ -58,7 +58,7 @@ pub(crate) struct Double {
     pub(crate) voters: Mutex<BTreeMap<NodeId, Address>>,
     /// Nodes that take no work, because they are drained.
     pub(crate) drained: Mutex<Vec<NodeId>>,
-    pub(crate) health: Mutex<gear_core::control::HealthStatus>,
+    pub(crate) health: Mutex<gear_core::protocol::control::HealthStatus>,
     /// The masters have no leader, and answer with what they last knew.
     pub(crate) is_stale: AtomicBool,
     /// What the node waits for before it takes part in its cluster; empty if it does.

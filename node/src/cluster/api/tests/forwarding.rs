@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use gear_core::control::Address;
 use gear_core::host::process::Answer;
 use gear_core::id::NodeId;
+use gear_core::protocol::control::Address;
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use axum::body::Body;
 use axum::http::StatusCode;
-use gear_core::control::{self, ProcessId, RemovalReason};
 use gear_core::id::{AppId, Epoch, ExecutorId, MasterTerm, NodeId};
-use gear_core::metrics::AppFigures;
+use gear_core::protocol::control::{self, ProcessId, RemovalReason};
+use gear_core::protocol::metrics::AppFigures;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -19,9 +19,9 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use futures_util::StreamExt as _;
 use gear_core::checkpoint::record::{Fence, Identity, Record};
-use gear_core::control::{AppOutcome, ClientRequest as AskOperator, DesiredState, Reply};
 use gear_core::host::process::Answer;
 use gear_core::id::{AppId, AppTerm, Epoch, NodeId};
+use gear_core::protocol::control::{AppOutcome, ClientRequest as AskOperator, DesiredState, Reply};
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
 

@@ -215,7 +215,7 @@ async fn a_viewer_sees_no_reason_of_a_failure_because_it_can_quote_a_record() {
     for role in [Role::Viewer, Role::Operator] {
         let token = file.create(&role.to_string(), role).expect("it is made");
         let double = Arc::new(Double::new(1));
-        let failed = gear_core::control::AppOutcome::Failed { reason: "s3cr3t".into() };
+        let failed = gear_core::protocol::control::AppOutcome::Failed { reason: "s3cr3t".into() };
         double.apps.lock().expect("not poisoned")[0].outcome = Some(failed);
         let access = Access::new(Some(file.clone()), None, false).expect("it can be read");
         let router = router(api(&double, access, None));

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use gear_connectors::internal::durable::ExportFile;
-use gear_core::control::JobArguments;
-use gear_core::metrics::SERVICE_SILENCE;
+use gear_core::protocol::control::JobArguments;
+use gear_core::protocol::metrics::SERVICE_SILENCE;
 use gear_core::time::EventTime;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use gear_core::control::{ProcessId, Resources, Role};
+use gear_core::protocol::control::{ProcessId, Resources, Role};
 
 use crate::cluster::types::APP_MASTER_MEMORY;
 

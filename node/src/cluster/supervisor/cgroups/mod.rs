@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use gear_core::control::{ProcessId, Resources};
 use gear_core::id::NodeId;
+use gear_core::protocol::control::{ProcessId, Resources};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};

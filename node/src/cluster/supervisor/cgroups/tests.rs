@@ -4,8 +4,8 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use gear_core::control::Role;
 use gear_core::id::{AppId, ExecutorId};
+use gear_core::protocol::control::Role;
 use tempfile::TempDir;
 
 use super::*;

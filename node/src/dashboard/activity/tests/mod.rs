@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, ProcessorId, TaskId};
-use gear_core::metrics::{AppFigures, AuditFigures, ProcessFigures, Stage, TaskFigures};
+use gear_core::protocol::metrics::{AppFigures, AuditFigures, ProcessFigures, Stage, TaskFigures};
 use gear_core::time::EventTime;
 
 /// The app.

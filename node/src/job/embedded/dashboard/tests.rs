@@ -7,7 +7,7 @@ use gear_connectors::{blackhole, generate};
 use gear_core::app::AppPlan;
 use gear_core::dsl::Settings;
 use gear_core::id::ProcessorId;
-use gear_core::metrics::{ProcessorFigures, ProcessorKind};
+use gear_core::protocol::metrics::{ProcessorFigures, ProcessorKind};
 use serde::de::DeserializeOwned;
 use tempfile::TempDir;
 

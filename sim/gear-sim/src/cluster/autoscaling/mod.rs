@@ -15,9 +15,9 @@ use gear_connectors::kafka::model::ModelConsumers;
 use gear_connectors::model::ModelDisk;
 use gear_core::api::{Process, ProcessContext, States};
 use gear_core::common::dag::fit_to_range;
-use gear_core::control::{AppSpec, ExecutorRange};
 use gear_core::dsl::{App, Flow, Job, Settings, Stream};
 use gear_core::id::ProcessorId;
+use gear_core::protocol::control::{AppSpec, ExecutorRange};
 use gear_core::time::{Duration, Time, WallTime};
 
 use self::rules::Rules;

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use gear_core::app::Stage;
 use gear_core::id::{AppTerm, Epoch};
-use gear_core::metrics::AppFigures;
+use gear_core::protocol::metrics::AppFigures;
 use gear_core::time::Time;
 
 use super::sentences::{Facts, is_true};

@@ -9,8 +9,8 @@ mod rules;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use gear_connectors::model::ModelDisk;
-use gear_core::control::AppSpec;
 use gear_core::dsl::Job;
+use gear_core::protocol::control::AppSpec;
 use gear_core::time::{Duration, Time};
 
 use self::job::Load;

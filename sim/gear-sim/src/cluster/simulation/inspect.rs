@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::id::{AppId, Attempt, ChannelId, TaskId};
-use gear_core::link::{ReceiverFigures, SenderFigures};
+use gear_core::protocol::link::{ReceiverFigures, SenderFigures};
 use gear_core::time::Duration;
 
 use super::{Backend, Due, Simulation};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::control::Address;
 use gear_core::id::NodeId;
+use gear_core::protocol::control::Address;
 use gear_core::time::Time;
 
 use super::{Backend, Due, Relevance, Simulation};

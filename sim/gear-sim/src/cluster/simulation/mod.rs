@@ -22,8 +22,8 @@ use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
 use gear_core::capture::Capture;
-use gear_core::control::{AppOutcome, Reason};
 use gear_core::id::AppId;
+use gear_core::protocol::control::{AppOutcome, Reason};
 use gear_core::time::Time;
 
 use super::changes::Ambushes;

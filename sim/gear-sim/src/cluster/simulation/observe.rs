@@ -1,7 +1,7 @@
 //! What the oracles see of a running cluster, and which rare states the cluster reaches.
 
-use gear_core::control::DesiredState;
 use gear_core::id::{AppId, AppTerm, MasterTerm};
+use gear_core::protocol::control::DesiredState;
 use gear_core::time::Time;
 
 use super::{Backend, LogState, Machine, Simulation};

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::ops::DerefMut;
 use std::rc::Rc;
 
-use gear_core::control::AppSpec;
 use gear_core::id::AppId;
+use gear_core::protocol::control::AppSpec;
 use gear_core::time::{Duration, Time};
 
 use super::{Backend, Due, Relevance, Simulation};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::control::{Address, LaunchOrder, Reason, Role};
 use gear_core::id::{AppId, Incarnation, TaskId};
+use gear_core::protocol::control::{Address, LaunchOrder, Reason, Role};
 use gear_core::time::Time;
 
 use super::{Backend, Simulation};

@@ -1,4 +1,4 @@
-//! Decides which partitions a source task reads next, and which ones wait: see [`crate::pace`].
+//! Decides which partitions a source task reads next, and which ones wait: see [`crate::protocol::pace`].
 
 #[cfg(test)]
 mod tests;
@@ -10,7 +10,7 @@ use super::ranking::{PartitionRank, PartitionRanking};
 use crate::api::source::{ReadOrder, TimeOrder};
 use crate::clock::PartitionClocks;
 use crate::common::limits::{LEAD_REPORTS, READ_FIRST_MAX, READ_ONLY_MAX};
-use crate::pace::LeadLimit;
+use crate::protocol::pace::LeadLimit;
 use crate::time::{EventTime, Time};
 
 /// In which ways a source task can wait.

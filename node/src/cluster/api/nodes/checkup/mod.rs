@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 use axum::Json;
 use axum::extract::State;
 use futures_util::StreamExt as _;
-use gear_core::control::ClusterStatus;
+use gear_core::protocol::control::ClusterStatus;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 

@@ -13,11 +13,11 @@ use alloc::vec::Vec;
 use arrayvec::ArrayVec;
 
 use crate::api::record::{Malformed, Record};
-use crate::batch::Batch;
 use crate::id::{Attempt, ChannelId, Epoch};
-use crate::message::{Barrier, EpochStart, Item};
+use crate::protocol::batch::Batch;
+use crate::protocol::message::{Barrier, EpochStart, Item};
+use crate::protocol::wire::frame::{CONTROL_BYTES_MAX, FrameError, FrameHeader, FrameKind, encode};
 use crate::time::{EventTime, WallTime};
-use crate::wire::frame::{CONTROL_BYTES_MAX, FrameError, FrameHeader, FrameKind, encode};
 
 const BARRIER_BYTES: usize = 35;
 const _: () = assert!(BARRIER_BYTES <= CONTROL_BYTES_MAX);
@@ -206,7 +206,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::wire::frame::decode;
+    use crate::protocol::wire::frame::decode;
 
     const CHANNEL: ChannelId = ChannelId { edge: 1, from: 2, to: 3 };
 

@@ -19,8 +19,8 @@ pub(crate) use stopwatch::Stopwatch;
 
 use crate::api::ConnectorFigure;
 use crate::api::source::IDLE;
-use crate::control::{AppOutcome, Peer};
 use crate::id::{AppId, AppTerm, Attempt, Epoch, ExecutorId, ProcessorId, TaskId};
+use crate::protocol::control::{AppOutcome, Peer};
 use crate::time::{Duration, EventTime};
 
 // The manual documents these names as values of the label `figure` of `gear_connector`.

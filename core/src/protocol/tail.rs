@@ -12,7 +12,7 @@ use core::fmt::{self, Write};
 use serde::{Deserialize, Serialize};
 
 use crate::api::record::Record;
-use crate::batch::Batch;
+use crate::protocol::batch::Batch;
 use crate::time::{EventTime, WallTime};
 
 /// How many records of a sink are shown: they fill a screen.

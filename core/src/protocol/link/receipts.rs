@@ -13,7 +13,7 @@ use super::{Link, LinkError, LinkEvent, LostReason};
 use crate::common::fault::{Fault, Faults};
 use crate::common::limits::BATCH_BYTES;
 use crate::id::{Attempt, ChannelId};
-use crate::message::Message;
+use crate::protocol::message::Message;
 use crate::time::Time;
 
 impl<F: Faults> Link<F> {

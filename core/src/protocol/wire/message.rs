@@ -139,7 +139,7 @@ mod tests {
     use crate::api::sink::{ObjectRef, Pending};
     use crate::api::source::Partition;
     use crate::id::Epoch;
-    use crate::message::{EpochStart, TaskSnapshot};
+    use crate::protocol::message::{EpochStart, TaskSnapshot};
     use crate::time::EventTime;
 
     fn snapshot() -> TaskSnapshot {

@@ -9,8 +9,8 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::control::Peer;
 use crate::id::AppTerm;
+use crate::protocol::control::Peer;
 
 /// The versions of the protocol that this build reads and writes on connections.
 ///
@@ -252,8 +252,8 @@ mod tests {
     use super::*;
     use crate::common::limits::HANDSHAKE_BYTES_MAX;
     use crate::id::{AppId, ExecutorId};
-    use crate::wire::message::decode_message;
-    use crate::wire::stream::{Decoder, WireEntry, encode_entry, kind};
+    use crate::protocol::wire::message::decode_message;
+    use crate::protocol::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 
     const MASTER: Peer = Peer::AppMaster(AppId(1), AppTerm(4));
     const EXECUTOR: Peer = Peer::Executor(AppId(1), ExecutorId(2));

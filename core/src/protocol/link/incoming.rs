@@ -6,13 +6,13 @@ use alloc::vec::Vec;
 
 use crate::common::limits::ACKNOWLEDGE_DELAY;
 use crate::id::{Attempt, ChannelId};
-use crate::link::audit::Audit;
-use crate::link::credit::{CreditWindow, ReceiverFigures};
-use crate::link::entry::{ArrivedUpTo, ChannelAck};
-use crate::link::error::LinkError;
-use crate::message::Receipt;
+use crate::protocol::link::audit::Audit;
+use crate::protocol::link::credit::{CreditWindow, ReceiverFigures};
+use crate::protocol::link::entry::{ArrivedUpTo, ChannelAck};
+use crate::protocol::link::error::LinkError;
+use crate::protocol::message::Receipt;
+use crate::protocol::wire::frame::{FrameHeader, FrameKind};
 use crate::time::Time;
-use crate::wire::frame::{FrameHeader, FrameKind};
 
 #[derive(Debug)]
 struct IncomingChannel {

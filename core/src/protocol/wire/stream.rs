@@ -18,10 +18,10 @@ use serde::Serialize;
 use crate::common::limits::{
     BATCH_BYTES, HANDSHAKE_BYTES_MAX, MESSAGE_BYTES_MAX, POOL_BUFFERS_MAX,
 };
-use crate::wire::frame::{
+use crate::protocol::wire::frame::{
     FrameError, FrameHeader, HEADER_BYTES, IncomingFrame, MAGIC, check_start,
 };
-use crate::wire::message::{MessageError, encode_message};
+use crate::protocol::wire::message::{MessageError, encode_message};
 
 /// The first byte of a message.
 pub(crate) const MESSAGE_MAGIC: u8 = b'M';
@@ -30,19 +30,19 @@ pub(crate) const MESSAGE_HEAD_BYTES: usize = 5;
 
 /// The kinds of messages on connections, as their headers contain them.
 pub mod kind {
-    /// The first message of the side that dials: a [`Hello`](crate::link::handshake::Hello).
+    /// The first message of the side that dials: a [`Hello`](crate::protocol::link::handshake::Hello).
     pub const HELLO: u16 = 1;
-    /// The answer that accepts the peer: a [`Welcome`](crate::link::handshake::Welcome).
+    /// The answer that accepts the peer: a [`Welcome`](crate::protocol::link::handshake::Welcome).
     pub const WELCOME: u16 = 2;
-    /// The answer that refuses the peer: a [`Refusal`](crate::link::handshake::Refusal).
+    /// The answer that refuses the peer: a [`Refusal`](crate::protocol::link::handshake::Refusal).
     pub const REFUSAL: u16 = 3;
-    /// A [`ControlMessage`](crate::control::ControlMessage).
+    /// A [`ControlMessage`](crate::protocol::control::ControlMessage).
     pub const CONTROL: u16 = 4;
     /// The first message on a new connection of a link: what has arrived before.
     pub(crate) const LINK_RESUME: u16 = 5;
     /// What has arrived on a link. It is also the sign of life.
     pub(crate) const LINK_ACKNOWLEDGE: u16 = 6;
-    /// A numbered [`Message`](crate::message::Message) on a link.
+    /// A numbered [`Message`](crate::protocol::message::Message) on a link.
     pub const LINK_MESSAGE: u16 = 7;
     /// The end of a link. Nothing follows, and no further connection is accepted.
     pub(crate) const LINK_GOODBYE: u16 = 8;
@@ -352,8 +352,8 @@ mod tests {
 
     use super::*;
     use crate::id::{Attempt, ChannelId, Epoch};
-    use crate::wire::frame::{FrameKind, encode};
-    use crate::wire::message::decode_message;
+    use crate::protocol::wire::frame::{FrameKind, encode};
+    use crate::protocol::wire::message::decode_message;
 
     #[derive(Clone, Debug, PartialEq)]
     enum Sent {
@@ -437,7 +437,7 @@ mod tests {
     fn a_length_makes_no_room() {
         let mut decoder = admitted();
         let mut frame = written(&[Sent::Frame(1, Vec::new())]);
-        let len = crate::wire::frame::PAYLOAD_BYTES_MAX as u32;
+        let len = crate::protocol::wire::frame::PAYLOAD_BYTES_MAX as u32;
         frame[44..48].copy_from_slice(&len.to_le_bytes());
         assert_eq!(read(&mut decoder, &frame), Ok(vec![]));
         assert!(decoder.allocated() <= ROOM_AT_ONCE);

@@ -8,12 +8,12 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use super::{Random, note, noted, pair};
-use crate::batch::Batch;
 use crate::common::fault::{Fault, Faults, NoFaults};
 use crate::common::limits::{BATCH_BYTES, CHANNEL_WINDOW_BYTES, GRACE};
 use crate::id::{Attempt, ChannelId, Epoch};
-use crate::link::{Link, LinkConfig, LinkEvent, LostReason, check_credit};
-use crate::message::{Barrier, EpochStart, Item, Message};
+use crate::protocol::batch::Batch;
+use crate::protocol::link::{Link, LinkConfig, LinkEvent, LostReason, check_credit};
+use crate::protocol::message::{Barrier, EpochStart, Item, Message};
 use crate::time::{Duration, EventTime, Time, WallTime};
 
 const CHANNELS: u64 = 3;
@@ -419,7 +419,7 @@ fn bytes(item: &Item) -> usize {
 }
 
 /// One run. Returns what it has reached, or the rule that was broken.
-fn run<F: Faults>(seed: u64) -> Result<[crate::link::LinkFigures; 2], String> {
+fn run<F: Faults>(seed: u64) -> Result<[crate::protocol::link::LinkFigures; 2], String> {
     let mut world = World::<F>::new(seed);
     for _ in 0..1_500 {
         world.step()?;

@@ -4,7 +4,7 @@
 //! process between any two effects.
 
 use crate::id::{TaskId, Token};
-use crate::message::Message;
+use crate::protocol::message::Message;
 pub use crate::request::{
     Answering, Blob, IoError, IoErrorKind, IoRequest, Level, Notice, Place, Question, StoreReply,
     StoreRequest,
@@ -20,14 +20,14 @@ pub enum Effect {
         /// The message.
         message: Message,
     },
-    /// Perform this on the checkpoint store, and answer with [`crate::message::Input::Stored`].
+    /// Perform this on the checkpoint store, and answer with [`crate::protocol::message::Input::Stored`].
     Store {
         /// Identifies the request in its answer.
         token: Token,
         /// The request.
         request: StoreRequest,
     },
-    /// Perform this for a connector, and answer with [`crate::message::Input::IoDone`]. Requests of
+    /// Perform this for a connector, and answer with [`crate::protocol::message::Input::IoDone`]. Requests of
     /// one task are performed in order, except for [`IoRequest::Ask`].
     Io {
         /// The task whose connector sends the request.

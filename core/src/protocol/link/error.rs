@@ -6,9 +6,9 @@ use crate::common::limits::{
     BUSY_MAX, CHANNEL_WINDOW_BYTES_MAX, LINK_ENTRIES_MAX, LINK_MESSAGE_BYTES_MAX,
 };
 use crate::id::{Attempt, ChannelId};
-use crate::wire::item::ItemError;
-use crate::wire::message::MessageError;
-use crate::wire::stream::StreamError;
+use crate::protocol::wire::item::ItemError;
+use crate::protocol::wire::message::MessageError;
+use crate::protocol::wire::stream::StreamError;
 
 /// Why the data of a connection cannot be used. The connection has to be closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

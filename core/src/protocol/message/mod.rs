@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 pub use self::replays::{ReplayCounts, Replayed};
 pub use crate::api::sink::{ObjectRef, Pending};
 pub use crate::api::source::Partition;
-use crate::batch::Batch;
 use crate::common::dag::Edge;
-use crate::control::{Address, Complaint};
 use crate::id::{AppTerm, Attempt, ChannelId, Epoch, ExecutorId, QuarantineGroup, TaskId, Token};
-use crate::metrics::ProcessFigures;
-use crate::pace::{PaceOrder, PaceReport};
+use crate::protocol::batch::Batch;
+use crate::protocol::control::{Address, Complaint};
+use crate::protocol::metrics::ProcessFigures;
+use crate::protocol::pace::{PaceOrder, PaceReport};
+use crate::protocol::tail::TailRecord;
 use crate::request::{IoError, Place, StoreReply};
-use crate::tail::TailRecord;
 use crate::time::{EventTime, WallTime};
 
 /// An input of a machine.
@@ -609,7 +609,7 @@ pub struct QuarantineCount {
 mod tests {
     use super::*;
     use crate::id::ProcessorId;
-    use crate::wire::message::{decode_message, encode_message};
+    use crate::protocol::wire::message::{decode_message, encode_message};
 
     #[test]
     fn the_last_messages_are_read_as_they_were_written() {

@@ -15,14 +15,14 @@ use crate::common::limits::{
     LINK_MESSAGE_BYTES_MAX, POOL_BUFFERS_MAX,
 };
 use crate::id::{Attempt, ChannelId, Epoch};
-use crate::link::audit::Audit;
-use crate::link::credit::SenderFigures;
-use crate::link::entry::{ArrivedUpTo, ChannelAck, NumberedRef};
-use crate::link::error::{LinkError, LostReason};
-use crate::message::{Item, Message};
-use crate::wire::frame::{FrameKind, OutgoingFrame, encode_header};
-use crate::wire::item::{header_of, short_payload};
-use crate::wire::stream::{StreamError, encode_entry, kind};
+use crate::protocol::link::audit::Audit;
+use crate::protocol::link::credit::SenderFigures;
+use crate::protocol::link::entry::{ArrivedUpTo, ChannelAck, NumberedRef};
+use crate::protocol::link::error::{LinkError, LostReason};
+use crate::protocol::message::{Item, Message};
+use crate::protocol::wire::frame::{FrameKind, OutgoingFrame, encode_header};
+use crate::protocol::wire::item::{header_of, short_payload};
+use crate::protocol::wire::stream::{StreamError, encode_entry, kind};
 
 /// Frames of at least this many bytes are written directly from their buffer. Shorter ones are
 /// copied together, because a separate write costs more than the copy.

@@ -75,20 +75,20 @@ use crate::common::limits::{
     ACKNOWLEDGE_BYTES, CHANNEL_CREDIT_PARTS, CHANNEL_WINDOW_BYTES_MAX, CHANNEL_WINDOW_BYTES_MIN,
     DIAL_BACKOFF, DIAL_TIMEOUT, GRACE, HEARTBEAT_INTERVAL, LINK_BROKEN_MAX, TRANSMIT_BYTES,
 };
-use crate::control::Peer;
 use crate::id::{ChannelId, Epoch};
-use crate::link::audit::Audit;
-use crate::link::credit::CreditWindow;
-use crate::link::entry::{ArrivedUpTo, NumberedMessage, ResumeMessage};
-use crate::link::handshake::{ConnectionPurpose, Hello, Refusal, VERSIONS};
-use crate::link::incoming::{ArrivalVerdict, LinkReceiver};
-use crate::link::outgoing::LinkSender;
-use crate::message::Message;
+use crate::protocol::control::Peer;
+use crate::protocol::link::audit::Audit;
+use crate::protocol::link::credit::CreditWindow;
+use crate::protocol::link::entry::{ArrivedUpTo, NumberedMessage, ResumeMessage};
+use crate::protocol::link::handshake::{ConnectionPurpose, Hello, Refusal, VERSIONS};
+use crate::protocol::link::incoming::{ArrivalVerdict, LinkReceiver};
+use crate::protocol::link::outgoing::LinkSender;
+use crate::protocol::message::Message;
+use crate::protocol::wire::frame::{FrameHeader, FrameKind, OutgoingFrame};
+use crate::protocol::wire::item::{ItemError, item_from};
+use crate::protocol::wire::message::{decode_message, message_kind};
+use crate::protocol::wire::stream::{Decoder, WireEntry, encode_entry as say, kind};
 use crate::time::{Duration, Time};
-use crate::wire::frame::{FrameHeader, FrameKind, OutgoingFrame};
-use crate::wire::item::{ItemError, item_from};
-use crate::wire::message::{decode_message, message_kind};
-use crate::wire::stream::{Decoder, WireEntry, encode_entry as say, kind};
 
 /// The two sides of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 mod model;
 mod rules;
 
-use crate::control::Peer;
 use crate::id::{AppId, AppTerm, ExecutorId};
-use crate::link::LinkConfig;
-use crate::message::{EpochStart, Message};
+use crate::protocol::control::Peer;
+use crate::protocol::link::LinkConfig;
+use crate::protocol::message::{EpochStart, Message};
 
 /// Two executors of an app; the first one dials.
 fn pair() -> [LinkConfig; 2] {

@@ -6,7 +6,6 @@ use alloc::vec::Vec;
 use proptest::prelude::*;
 
 use super::{note, noted, pair};
-use crate::batch::Batch;
 use crate::common::fault::NoFaults;
 use crate::common::limits::{
     BATCH_BYTES, CHANNEL_WINDOW_BYTES, CHANNEL_WINDOW_BYTES_MAX, DIAL_BACKOFF_MAX,
@@ -14,15 +13,16 @@ use crate::common::limits::{
     LINK_BROKEN_MAX, LINK_ENTRIES_MAX, MESSAGE_BYTES_MAX, TRANSMIT_BYTES,
 };
 use crate::id::{Attempt, ChannelId, Epoch, ExecutorId};
-use crate::link::audit::Audit;
-use crate::link::entry::{ArrivedUpTo, NumberedRef, ResumeMessage};
-use crate::link::handshake::{ConnectionPurpose, Refusal};
-use crate::link::{Link, LinkError, LinkEvent, LostReason};
-use crate::message::{Barrier, EpochStart, Item, Message};
+use crate::protocol::batch::Batch;
+use crate::protocol::link::audit::Audit;
+use crate::protocol::link::entry::{ArrivedUpTo, NumberedRef, ResumeMessage};
+use crate::protocol::link::handshake::{ConnectionPurpose, Refusal};
+use crate::protocol::link::{Link, LinkError, LinkEvent, LostReason};
+use crate::protocol::message::{Barrier, EpochStart, Item, Message};
+use crate::protocol::wire::frame::{FrameError, encode};
+use crate::protocol::wire::item::{header_of, short_payload};
+use crate::protocol::wire::stream::{StreamError, encode_entry, kind};
 use crate::time::{Duration, Time, WallTime};
-use crate::wire::frame::{FrameError, encode};
-use crate::wire::item::{header_of, short_payload};
-use crate::wire::stream::{StreamError, encode_entry, kind};
 
 const CHANNEL: ChannelId = ChannelId { edge: 1, from: 2, to: 3 };
 

@@ -6,8 +6,8 @@
 
 use arrayvec::ArrayVec;
 
-use crate::wire::frame::{HEADER_BYTES, IncomingFrame, MAGIC};
-use crate::wire::stream::{MESSAGE_HEAD_BYTES, MESSAGE_MAGIC, message_len, stays, take};
+use crate::protocol::wire::frame::{HEADER_BYTES, IncomingFrame, MAGIC};
+use crate::protocol::wire::stream::{MESSAGE_HEAD_BYTES, MESSAGE_MAGIC, message_len, stays, take};
 
 /// Follows the entries of a connection. It only reads how long they are, because a
 /// [`Decoder`](super::Decoder) checks the same bytes later.
@@ -114,8 +114,8 @@ mod tests {
 
     use super::*;
     use crate::id::{Attempt, ChannelId, Epoch};
-    use crate::wire::frame::{FrameHeader, FrameKind, encode};
-    use crate::wire::stream::encode_entry;
+    use crate::protocol::wire::frame::{FrameHeader, FrameKind, encode};
+    use crate::protocol::wire::stream::encode_entry;
 
     /// Payloads of 50 to 100 bytes can stay in such a buffer.
     const SIZE: usize = 100;
