@@ -5,8 +5,8 @@ use std::marker::PhantomData;
 
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Files, Owned};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::IoError;
-use gear_core::flow::chain::push::Meta;
 use gear_core::protocol::message::Partition;
 use gear_core::time::{Duration, EventTime, Time};
 

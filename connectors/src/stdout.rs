@@ -8,8 +8,8 @@ use gear_core::api::Record;
 use gear_core::api::sink::{
     Answered, Request, Sink, SinkConnector, SinkContext, SinkTask, describe,
 };
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::{IoError, IoRequest};
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
 use gear_core::protocol::message::{ObjectRef, Pending};
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use gear_core::api::files::NoFiles;
 use gear_core::api::source::{Advance, Source, SourceContext};
 use gear_core::api::{FileInfo, Files, Ref};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::{IoError, IoErrorKind};
-use gear_core::flow::chain::push::Meta;
 use gear_core::protocol::message::Partition;
 use gear_core::time::EventTime;
 

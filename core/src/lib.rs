@@ -26,31 +26,21 @@ pub mod app;
 pub mod capture;
 #[doc(hidden)]
 pub mod change;
-#[doc(hidden)]
-pub mod checkpoint;
 pub mod clock;
 #[doc(hidden)]
 pub mod common;
 #[doc(hidden)]
 pub mod crdt;
+#[doc(hidden)]
+pub mod dataplane;
 pub mod dsl;
 #[doc(hidden)]
-pub mod executor;
-#[doc(hidden)]
-pub mod flow;
-#[doc(hidden)]
 pub mod host;
-#[doc(hidden)]
-pub mod lookup;
 #[doc(hidden)]
 pub mod master;
 #[doc(hidden)]
 pub mod protocol;
 pub mod scheduler;
-#[doc(hidden)]
-pub mod stand_in;
-#[doc(hidden)]
-pub mod task;
 pub mod time;
 #[doc(hidden)]
 pub mod worker;

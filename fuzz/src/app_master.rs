@@ -1,7 +1,7 @@
 //! An app master gets arbitrary answers from its store, and must not panic.
 
 use gear_core::app::{AppMaster, AppPlan, Placement, ProcessorPlan};
-use gear_core::checkpoint::record::Identity;
+use gear_core::dataplane::checkpoint::record::Identity;
 use gear_core::effect::StoreRequest;
 use gear_core::id::{ExecutorId, ProcessorId, Token};
 use gear_core::protocol::message::Input;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use gear_core::api::files::NoFiles;
 use gear_core::capture::Capture;
 use gear_core::dsl::SourceAdmin as _;
-use gear_core::stand_in::Playback;
+use gear_core::dataplane::stand_in::Playback;
 
 /// Corrects the checksum, and plays the input of what is then a capture.
 pub fn run(bytes: &[u8]) {

@@ -1,7 +1,7 @@
 //! The commit log gets arbitrary answers from its store, and must not panic.
 
-use gear_core::checkpoint::log::{Log, LogEvent};
-use gear_core::checkpoint::record::{ClosedRecord, Identity, Record};
+use gear_core::dataplane::checkpoint::log::{Log, LogEvent};
+use gear_core::dataplane::checkpoint::record::{ClosedRecord, Identity, Record};
 use gear_core::effect::StoreRequest;
 use gear_core::id::{AppTerm, Epoch, Token};
 use gear_core::time::{Time, seconds};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::flow::state::lsm::ExternalReader;
+use gear_core::dataplane::flow::state::lsm::ExternalReader;
 
 /// A hostile index can make each read cover a single hash.
 const READS_MAX: usize = 1_000;

@@ -1,6 +1,6 @@
 //! Decodes bytes from a connection as control messages.
 
-use gear_core::checkpoint::record::{EpochRecord, Identity};
+use gear_core::dataplane::checkpoint::record::{EpochRecord, Identity};
 use gear_core::common::dag::Graph;
 use gear_core::protocol::message::{EpochStart, Partition, TaskSnapshot};
 use gear_core::protocol::wire::message::{decode_message, encode_message, message_kind};

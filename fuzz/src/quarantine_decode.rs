@@ -1,6 +1,6 @@
 //! Decodes objects of the checkpoint store as quarantined records.
 
-use gear_core::task::{decode_quarantine, encode_quarantine};
+use gear_core::dataplane::task::{decode_quarantine, encode_quarantine};
 
 /// The first bytes of an object of each version.
 const MAGICS: [&[u8]; 2] = [b"GQRN\x01\x00", b"GQRN\x02\x00"];

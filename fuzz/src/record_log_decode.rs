@@ -1,6 +1,6 @@
 //! Decodes objects of the checkpoint store as records of the commit log.
 
-use gear_core::checkpoint::record::{Record, number_of, object_name};
+use gear_core::dataplane::checkpoint::record::{Record, number_of, object_name};
 
 /// Decodes the bytes as a whole record, as the content of one, and as the name of one.
 pub fn run(bytes: &[u8]) {

@@ -1,6 +1,6 @@
 //! Reads bytes as a script for a state machine: numbers, texts and answers, one after the other.
 
-use gear_core::checkpoint::record::{Record, object_name};
+use gear_core::dataplane::checkpoint::record::{Record, object_name};
 use gear_core::effect::{Effect, StoreReply, StoreRequest};
 use gear_core::id::{LogNumber, Token};
 

@@ -1,8 +1,8 @@
 //! Corpus files that hold records of the commit log, in the current format. After a change of the
 //! format, `cargo run -p gear-fuzz --example seeds` writes them again.
 
-use gear_core::checkpoint::EpochRecord;
-use gear_core::checkpoint::record::{
+use gear_core::dataplane::checkpoint::EpochRecord;
+use gear_core::dataplane::checkpoint::record::{
     AttemptRecord, ClosedRecord, Fence, Identity, Record, TaskKey,
 };
 use gear_core::id::{AppTerm, Attempt, Epoch};

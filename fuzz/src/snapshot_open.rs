@@ -1,7 +1,7 @@
 //! Objects of the checkpoint store as snapshots, from which tables are restored.
 
 use gear_core::api::{Key, Ref, State};
-use gear_core::flow::state::{SnapshotReader, SnapshotWriter, Table};
+use gear_core::dataplane::flow::state::{SnapshotReader, SnapshotWriter, Table};
 use gear_core::id::Epoch;
 
 /// Opens the bytes as they are, and as if their checksum were right.

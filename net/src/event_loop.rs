@@ -8,12 +8,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use gear_core::common::limits::{BATCH_BYTES, RECORD_BYTES_MAX};
+use gear_core::dataplane::executor::Activity;
+use gear_core::dataplane::task::World;
 use gear_core::effect::{IoRequest, Level, Notice};
-use gear_core::executor::Activity;
 use gear_core::host::process::{ACCEPTED, DiskRequest, Process, ProcessEffect, ProcessInput};
 use gear_core::id::{ConnectionId, TaskId, Token};
 use gear_core::protocol::control::{Address, Reason};
-use gear_core::task::World;
 use gear_core::time::Time;
 use tokio::sync::mpsc::{
     Receiver, Sender, UnboundedReceiver, UnboundedSender, channel, unbounded_channel,

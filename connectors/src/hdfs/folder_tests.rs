@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use gear_core::api::sink::{IoQueue, Sink as _, SinkConnector as _, SinkContext, SinkTask};
-use gear_core::flow::chain::push::Meta;
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
 use gear_core::protocol::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};

@@ -7,7 +7,7 @@ use std::panic::PanicHookInfo;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use gear_core::common::escape::one_line;
-use gear_core::flow::outputs::observer::{Observation, Observer};
+use gear_core::dataplane::flow::outputs::observer::{Observation, Observer};
 
 use crate::codecs::refusal::is_refusal;
 

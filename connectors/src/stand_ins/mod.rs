@@ -13,12 +13,12 @@ use std::time::Duration;
 
 use gear_core::api::{Driver, Owned};
 use gear_core::capture::{self, Capture};
-use gear_core::checkpoint::recovery::left_behind;
 use gear_core::common::collect::CollectMap;
 use gear_core::common::escape::one_line;
 use gear_core::common::limits::KEY_GROUPS_DEFAULT;
+use gear_core::dataplane::checkpoint::recovery::left_behind;
+use gear_core::dataplane::stand_in::{ErasedType, Playback, Recording};
 use gear_core::dsl::{Job, Replacer, SinkStandIn, SourceStandIn};
-use gear_core::stand_in::{ErasedType, Playback, Recording};
 
 use crate::model::ModelDisk;
 use crate::random::SplitMix;

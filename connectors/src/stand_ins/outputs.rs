@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use gear_core::api::Owned;
 use gear_core::common::escape::one_line;
+use gear_core::dataplane::stand_in::{EncodedRecord, ErasedType};
 use gear_core::dsl::SinkStandIn;
-use gear_core::stand_in::{EncodedRecord, ErasedType};
 
 use crate::model::ModelDisk;
 use crate::{Format, files};

@@ -7,14 +7,16 @@ use super::last_check::LastCheck;
 use super::master::{AppMaster, send};
 use super::notices::{self, WarningTopic};
 use super::outcome::Outcome;
-use crate::checkpoint::coordinator::{
-    AppEnding, CollectedEpoch, Coordinator, CoordinatorConfig, CoordinatorStep,
-};
-use crate::checkpoint::plan::{AppPlan, Guarantee};
-use crate::checkpoint::record::{AttemptRecord, ClosedRecord, EpochRecord, Record, TaskKey};
 use crate::common::collect::CollectMap;
 use crate::common::fault::Faults;
 use crate::common::limits::TERMS_PER_APP;
+use crate::dataplane::checkpoint::coordinator::{
+    AppEnding, CollectedEpoch, Coordinator, CoordinatorConfig, CoordinatorStep,
+};
+use crate::dataplane::checkpoint::plan::{AppPlan, Guarantee};
+use crate::dataplane::checkpoint::record::{
+    AttemptRecord, ClosedRecord, EpochRecord, Record, TaskKey,
+};
 use crate::effect::Effect;
 use crate::id::Token;
 use crate::id::{AppTerm, Epoch};

@@ -19,10 +19,10 @@ use alloc::vec::Vec;
 
 use super::late::clocks_behind;
 use super::tasks::DeployedTasks;
-use crate::checkpoint::plan::{AppPlan, ProcessorPlan};
 use crate::clock::LAST;
 use crate::common::dag::graph::timed_upstream;
 use crate::common::limits::{FOLLOWED_REPORT_EVERY, FOLLOWED_REPORT_EVERY_MAX};
+use crate::dataplane::checkpoint::plan::{AppPlan, ProcessorPlan};
 use crate::id::{ExecutorId, ProcessorId, TaskId};
 use crate::protocol::pace::{FollowOrder, SourceClock};
 use crate::time::{Duration, EventTime};
@@ -124,8 +124,8 @@ fn met_by(plan: &AppPlan, source: ProcessorId) -> BTreeSet<ProcessorId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkpoint::record::Identity;
     use crate::common::dag::{Edge, Partitioner};
+    use crate::dataplane::checkpoint::record::Identity;
     use crate::id::Attempt;
     use crate::protocol::pace::SourceClock::{Active, Ended, Follows, NoWatermarks};
 

@@ -6,11 +6,11 @@ use alloc::vec::Vec;
 
 use crate::api::files::Files;
 use crate::api::source::Partition;
-use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
-use crate::checkpoint::record::Identity;
 use crate::common::dag::Kind;
+use crate::dataplane::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
+use crate::dataplane::checkpoint::record::Identity;
+use crate::dataplane::flow::logic::source::change_as_given;
 use crate::dsl::Job;
-use crate::flow::logic::source::change_as_given;
 use crate::request::IoError;
 
 /// The partitions of a source could not be listed.

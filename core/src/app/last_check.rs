@@ -10,15 +10,15 @@ use alloc::vec::Vec;
 
 use super::master::AppRun;
 use super::outcome::{Failure, Outcome};
-use crate::checkpoint::plan::{AppPlan, ProcessorPlan};
-use crate::checkpoint::quarantine::QuarantineIndex;
-use crate::checkpoint::record::EpochRecord;
-use crate::checkpoint::requests::{RetryPolicy, StoreCalls};
-use crate::checkpoint::retention::QUARANTINE;
+use crate::dataplane::checkpoint::plan::{AppPlan, ProcessorPlan};
+use crate::dataplane::checkpoint::quarantine::QuarantineIndex;
+use crate::dataplane::checkpoint::record::EpochRecord;
+use crate::dataplane::checkpoint::requests::{RetryPolicy, StoreCalls};
+use crate::dataplane::checkpoint::retention::QUARANTINE;
+use crate::dataplane::task::decode_quarantine;
 use crate::effect::Effect;
 use crate::id::Token;
 use crate::request::{StoreReply, StoreRequest};
-use crate::task::decode_quarantine;
 use crate::time::Time;
 
 /// Separates its tokens from those of the other parts of the app master.
@@ -166,7 +166,7 @@ impl LastCheck {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkpoint::record::Identity;
+    use crate::dataplane::checkpoint::record::Identity;
     use crate::id::Epoch;
 
     /// How a check ends whose first request gets this answer; none if it goes on.

@@ -16,12 +16,12 @@ use alloc::vec::Vec;
 
 use super::master::{AppMaster, AppRun, notice};
 use super::outcome::Failure;
-use crate::checkpoint::plan::{AppPlan, Guarantee, ProcessorPlan};
 use crate::common::dag::graph::timed_upstream;
 use crate::common::fault::{Fault, Faults};
 use crate::common::tally::{DueWarning, Tally};
+use crate::dataplane::checkpoint::plan::{AppPlan, Guarantee, ProcessorPlan};
+use crate::dataplane::flow::logic::source::is_in_any_order;
 use crate::effect::Effect;
-use crate::flow::logic::source::is_in_any_order;
 use crate::id::{ProcessorId, TaskId};
 use crate::protocol::message::{QuarantineCount, TaskDeployment};
 use crate::request::Level;

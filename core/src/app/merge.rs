@@ -14,16 +14,16 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use crate::api::sink::ObjectRef;
-use crate::checkpoint::quarantine::{QuarantineIndex, series_of};
-use crate::checkpoint::record::EpochRecord;
-use crate::checkpoint::requests::{RetryPolicy, StoreCalls};
 use crate::common::fault::{Faults, Rare};
+use crate::dataplane::checkpoint::quarantine::{QuarantineIndex, series_of};
+use crate::dataplane::checkpoint::record::EpochRecord;
+use crate::dataplane::checkpoint::requests::{RetryPolicy, StoreCalls};
+use crate::dataplane::flow::chain::push::Quarantined;
+use crate::dataplane::flow::outputs::layouts::Layouts;
+use crate::dataplane::task::{decode_quarantine_with_layouts, encode_quarantine_with_layouts};
 use crate::effect::Effect;
-use crate::flow::chain::push::Quarantined;
-use crate::flow::outputs::layouts::Layouts;
 use crate::id::{Epoch, Token};
 use crate::request::{StoreReply, StoreRequest};
-use crate::task::{decode_quarantine_with_layouts, encode_quarantine_with_layouts};
 use crate::time::{Duration, Time, seconds};
 
 /// Separates its tokens from those of the other parts of the app master.

@@ -61,5 +61,5 @@ pub use scale::{changed_parallelism, changed_version};
 #[cfg(test)]
 pub(crate) use timers::AppTimer;
 
-pub use crate::checkpoint::plan::{self, AppPlan, Guarantee, Placement, ProcessorPlan};
+pub use crate::dataplane::checkpoint::plan::{self, AppPlan, Guarantee, Placement, ProcessorPlan};
 pub use crate::protocol::metrics::Stage;

@@ -6,9 +6,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::master::notice;
-use crate::checkpoint::coordinator::SlowEpoch;
-use crate::checkpoint::plan::AppPlan;
-use crate::checkpoint::record::EpochRecord;
+use crate::dataplane::checkpoint::coordinator::SlowEpoch;
+use crate::dataplane::checkpoint::plan::AppPlan;
+use crate::dataplane::checkpoint::record::EpochRecord;
 use crate::effect::Effect;
 use crate::id::TaskId;
 use crate::request::Level;

@@ -3,9 +3,9 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::checkpoint::log::LogError;
-use crate::checkpoint::recovery::RecoveryError;
-use crate::checkpoint::savepoint::SavepointError;
+use crate::dataplane::checkpoint::log::LogError;
+use crate::dataplane::checkpoint::recovery::RecoveryError;
+use crate::dataplane::checkpoint::savepoint::SavepointError;
 use crate::id::{AppTerm, Epoch, ExecutorId, TaskId};
 pub use crate::protocol::metrics::Stage;
 use crate::time::Duration;

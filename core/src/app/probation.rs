@@ -11,8 +11,8 @@ use alloc::vec::Vec;
 
 use super::master::AppMaster;
 use super::outcome::Failure;
-use crate::checkpoint::coordinator::CollectedEpoch;
 use crate::common::fault::Faults;
+use crate::dataplane::checkpoint::coordinator::CollectedEpoch;
 use crate::effect::Effect;
 use crate::id::{ExecutorId, ProcessorId, TaskId};
 use crate::protocol::message::RecentQuarantine;

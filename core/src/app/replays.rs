@@ -17,18 +17,18 @@ use alloc::vec::Vec;
 use super::master::{AppRun, send};
 use super::requests::MasterAction;
 use super::tasks::DeployedTasks;
-use crate::checkpoint::plan::AppPlan;
-use crate::checkpoint::quarantine::QuarantineIndex;
-use crate::checkpoint::requests::{RetryPolicy, StoreCalls};
-use crate::checkpoint::retention::QUARANTINE;
 use crate::common::fault::{Fault, Faults};
 use crate::common::limits::{REPLAY_DEADLINE, REPLAY_OBJECTS_MAX};
+use crate::dataplane::checkpoint::plan::AppPlan;
+use crate::dataplane::checkpoint::quarantine::QuarantineIndex;
+use crate::dataplane::checkpoint::requests::{RetryPolicy, StoreCalls};
+use crate::dataplane::checkpoint::retention::QUARANTINE;
+use crate::dataplane::flow::chain::push::Quarantined;
+use crate::dataplane::task::{QuarantineGroup, decode_quarantine};
 use crate::effect::Effect;
-use crate::flow::chain::push::Quarantined;
 use crate::id::{AppTerm, Attempt, Epoch, TaskId, Token};
 use crate::protocol::message::{Message, ReplayCounts};
 use crate::request::{StoreReply, StoreRequest};
-use crate::task::{QuarantineGroup, decode_quarantine};
 use crate::time::Time;
 
 /// Separates the tokens of replays from those of the log, the collector and savepoints.

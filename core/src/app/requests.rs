@@ -15,13 +15,13 @@ use super::replays::RequestKind;
 use super::scale::{ENDS, ScaledApp};
 use super::{AppMaster, Failure, Guarantee, RescaleResult, SavepointResult, Stage};
 use super::{QuarantineReply, QuarantineRequest};
-use crate::checkpoint::coordinator;
-use crate::checkpoint::record::{EpochRecord, TaskKey};
 use crate::common::fault::Faults;
+use crate::dataplane::checkpoint::coordinator;
+use crate::dataplane::checkpoint::record::{EpochRecord, TaskKey};
+use crate::dataplane::task::QuarantineGroup;
 use crate::effect::Effect;
 use crate::protocol::control::{Reason, ReasonKind};
 use crate::protocol::message::Message;
-use crate::task::QuarantineGroup;
 use crate::time::Time;
 
 /// Why a request is refused before the log has been read.

@@ -9,14 +9,16 @@ use super::master::notice;
 use super::outcome::{Failure, Stage};
 use super::requests::{MasterAction, STARTING};
 use crate::api::sink::ObjectRef;
-use crate::checkpoint::history::History;
-use crate::checkpoint::log::{Log, LogError};
-use crate::checkpoint::plan::AppPlan;
-use crate::checkpoint::record::{EpochRecord, Record};
-use crate::checkpoint::repeated_input::check_input;
-use crate::checkpoint::savepoint::{SavepointError, SavepointRestore, SavepointWriter, check_name};
-use crate::checkpoint::{LANES, Retention, recovery};
 use crate::common::limits::SAVEPOINT_DEADLINE;
+use crate::dataplane::checkpoint::history::History;
+use crate::dataplane::checkpoint::log::{Log, LogError};
+use crate::dataplane::checkpoint::plan::AppPlan;
+use crate::dataplane::checkpoint::record::{EpochRecord, Record};
+use crate::dataplane::checkpoint::repeated_input::check_input;
+use crate::dataplane::checkpoint::savepoint::{
+    SavepointError, SavepointRestore, SavepointWriter, check_name,
+};
+use crate::dataplane::checkpoint::{LANES, Retention, recovery};
 use crate::effect::Effect;
 use crate::id::{Attempt, Epoch, LogNumber, Token};
 use crate::protocol::control::Reason;

@@ -9,9 +9,9 @@ use super::master::{AppMaster, AppRun};
 use super::notices::{self, WarningTopic};
 use super::outcome::{AppProgress, OpenEpoch, Outcome, Stage};
 use super::regions::{Region, RegionPhase};
-use crate::checkpoint::coordinator::SlowEpoch;
-use crate::checkpoint::record::EpochRecord;
 use crate::common::fault::Faults;
+use crate::dataplane::checkpoint::coordinator::SlowEpoch;
+use crate::dataplane::checkpoint::record::EpochRecord;
 use crate::id::{AppId, AppTerm, Epoch, ExecutorId, TaskId};
 use crate::protocol::control::{AppOutcome, FoundEpoch};
 use crate::protocol::metrics::{

@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 
 use super::master::{AppRun, AssignedBy};
 use super::regions::{Region, RegionPhase};
-use crate::checkpoint::plan::AppPlan;
 use crate::common::fault::{Fault, Faults, Rare};
+use crate::dataplane::checkpoint::plan::AppPlan;
 use crate::id::{Attempt, ExecutorId, TaskId};
 use crate::time::Time;
 

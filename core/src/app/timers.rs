@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use super::fleet::ExecutorFleet;
 use super::master::{AppMaster, AppRun};
 use super::regions::Region;
-use crate::checkpoint::coordinator::DeadlineCause;
 use crate::common::fault::Faults;
+use crate::dataplane::checkpoint::coordinator::DeadlineCause;
 use crate::effect::Effect;
 use crate::time::Time;
 

@@ -1,6 +1,6 @@
 //! A capture: a committed epoch of an app with the input that follows it, from which a test starts.
 //!
-//! The epoch is kept as a savepoint whose sources are [`Playback`](crate::stand_in::Playback)s. The
+//! The epoch is kept as a savepoint whose sources are [`Playback`](crate::dataplane::stand_in::Playback)s. The
 //! job's arguments, the states of its sinks and the positions at its servers are left out.
 //!
 //! Its file is a magic, the version of the format (u16), the CRC32C of the body (u32) and the body
@@ -20,12 +20,12 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use crate::checkpoint::record::{EpochRecord, Record};
-use crate::checkpoint::savepoint::RECORD;
+use crate::dataplane::checkpoint::record::{EpochRecord, Record};
+use crate::dataplane::checkpoint::savepoint::RECORD;
+use crate::dataplane::flow::chain::push::Quarantined;
+use crate::dataplane::flow::chain::tail::EXCHANGE;
+use crate::dataplane::stand_in::Recording;
 use crate::dsl::Job;
-use crate::flow::chain::push::Quarantined;
-use crate::flow::chain::tail::EXCHANGE;
-use crate::stand_in::Recording;
 use crate::time::WallTime;
 
 pub use quarantine::QuarantineSearch;

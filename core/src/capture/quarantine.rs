@@ -5,10 +5,10 @@ use alloc::string::String;
 use alloc::vec::Vec;
 
 use crate::api::record::type_name;
-use crate::checkpoint::record::EpochRecord;
 use crate::common::escape::one_line;
+use crate::dataplane::checkpoint::record::EpochRecord;
+use crate::dataplane::flow::chain::push::Quarantined;
 use crate::dsl::Job;
-use crate::flow::chain::push::Quarantined;
 
 /// How many objects are searched. Most may hold only what a source could not read.
 const OBJECTS_MAX: usize = 1_000;

@@ -7,16 +7,16 @@ use alloc::vec::Vec;
 
 use super::Capture;
 use crate::api::source::{Advance, Partition, SourceContext, grows};
-use crate::checkpoint::plan::AppPlan;
-use crate::checkpoint::record::{EpochRecord, Record};
-use crate::checkpoint::recovery::{RecoveryError, deploy};
 use crate::common::collect::CollectMap;
 use crate::common::limits::RECORDS_PER_SLICE;
+use crate::dataplane::checkpoint::plan::AppPlan;
+use crate::dataplane::checkpoint::record::{EpochRecord, Record};
+use crate::dataplane::checkpoint::recovery::{RecoveryError, deploy};
+use crate::dataplane::flow::logic::source::{as_given, change_as_given};
+use crate::dataplane::flow::state::SourceState;
+use crate::dataplane::stand_in::{AnyReader, RecordedItem, Recording, position_of};
 use crate::dsl::{Job, SourceInfo};
-use crate::flow::logic::source::{as_given, change_as_given};
-use crate::flow::state::SourceState;
 use crate::protocol::message::{TaskDeployment, TaskSnapshot};
-use crate::stand_in::{AnyReader, RecordedItem, Recording, position_of};
 use crate::time::{Duration, Time, WallTime};
 
 /// For how long a source is read that never falls silent, or whose server does not answer: this

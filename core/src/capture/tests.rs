@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use super::*;
 use crate::api::files::NoFiles;
 use crate::api::source::{Advance, Partition, Source, SourceConnector, SourceContext};
-use crate::stand_in::Playback;
+use crate::dataplane::stand_in::Playback;
 use crate::time::Time;
 
 fn capture() -> Capture {

@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::request::inherited;
 use super::{ChangeRefusal, ChangeRequest};
-use crate::checkpoint::EpochRecord;
-use crate::checkpoint::history::History;
-use crate::checkpoint::recovery::{LeftBehind, left_behind};
 use crate::common::collect::CollectMap;
 use crate::common::dag::part::has_same_streams;
 use crate::common::dag::scale::find;
 use crate::common::dag::{Graph, Kind, part};
+use crate::dataplane::checkpoint::EpochRecord;
+use crate::dataplane::checkpoint::history::History;
+use crate::dataplane::checkpoint::recovery::{LeftBehind, left_behind};
 use crate::id::{AppId, ProcessorId};
 use crate::protocol::control::{AppOutcome, AppSpec, JobArguments, TargetId};
 

@@ -4,9 +4,9 @@ use alloc::vec::Vec;
 
 use super::*;
 use crate::api::sink::ObjectRef;
-use crate::checkpoint::EpochRecord;
-use crate::checkpoint::record::TaskKey;
 use crate::common::dag::{Edge, Graph, Kind, Partitioner, Port, Processor};
+use crate::dataplane::checkpoint::EpochRecord;
+use crate::dataplane::checkpoint::record::TaskKey;
 use crate::id::{AppId, LogNumber, ProcessorId};
 use crate::protocol::control::{AppOutcome, AppSpec, JobArguments};
 use crate::protocol::message::TaskSnapshot;

@@ -19,6 +19,8 @@ use crate::api::source::{
 };
 use crate::common::dag::{self, Graph, GraphError, GraphWarning, Kind};
 use crate::common::limits::KEY_GROUPS_DEFAULT;
+use crate::dataplane::flow::logic::Factory;
+use crate::dataplane::stand_in::{AnyReader, EncodedRecord, EncodingReader, ErasedType};
 use crate::dsl::builder::{DraftProcessor, JobBuilder, JobError, SharedBuilder};
 use crate::dsl::chain::FromSource;
 use crate::dsl::checks::{left_out, unread_outputs};
@@ -26,10 +28,8 @@ use crate::dsl::model::{Model, ModelOp};
 use crate::dsl::sequential::OrderedSource;
 use crate::dsl::stand_ins::Replacer;
 use crate::dsl::stream::Stream;
-use crate::flow::logic::Factory;
 use crate::id::{Attempt, Epoch, ProcessorId};
 use crate::request::{IoError, IoRequest};
-use crate::stand_in::{AnyReader, EncodedRecord, EncodingReader, ErasedType};
 use crate::time::{EventTime, Time, WallTime};
 
 /// The settings of a job that come from outside. They must not depend on where the job runs.

@@ -8,12 +8,12 @@ use core::marker::PhantomData;
 use core::ops::AsyncFn;
 
 use crate::api::record::{Owned, Record, encoded};
+use crate::dataplane::flow::chain::push::Push;
+use crate::dataplane::flow::logic::ask::{AskConfig, AskLogic, RequestFn};
+use crate::dataplane::flow::logic::{Logic, TaskInfo};
 use crate::dsl::chain::{Flow, groups};
 use crate::dsl::model::{ModelOp, ModelStep};
 use crate::dsl::stream::Stream;
-use crate::flow::chain::push::Push;
-use crate::flow::logic::ask::{AskConfig, AskLogic, RequestFn};
-use crate::flow::logic::{Logic, TaskInfo};
 use crate::request::{Answering, Blob, KeptConnection, Service};
 use crate::time::Duration;
 

@@ -13,6 +13,7 @@ use crate::common::collect::CollectMap;
 use crate::common::dag::{
     Edge, Graph, GraphWarning, Kind, Partitioner, Port, Processor, TABLE_INPUT,
 };
+use crate::dataplane::flow::logic::{Factory, Logic, TaskInfo};
 use crate::dsl::app::{RecordType, SinkInfo, SourceInfo};
 use crate::dsl::checks::StreamFacts;
 pub use crate::dsl::error::JobError;
@@ -20,7 +21,6 @@ use crate::dsl::model::{Model, ModelNode, ModelOp};
 use crate::dsl::sequential::OrderedSource;
 use crate::dsl::stream::port;
 use crate::dsl::table::DraftTable;
-use crate::flow::logic::{Factory, Logic, TaskInfo};
 use crate::id::ProcessorId;
 
 pub(crate) type SharedBuilder = Rc<RefCell<JobBuilder>>;

@@ -14,27 +14,31 @@ use crate::api::process::Process;
 use crate::api::record::{Owned, Record};
 use crate::api::source::{Source, SourceConnector};
 use crate::clock::{PartitionClocks, Watermarks};
-use crate::flow::chain::push::Push;
-use crate::flow::chain::segment::{ChainSegment, StatelessLogic};
-use crate::flow::chain::stages::{
+use crate::dataplane::flow::chain::push::Push;
+use crate::dataplane::flow::chain::segment::{ChainSegment, StatelessLogic};
+use crate::dataplane::flow::chain::stages::{
     Emitter, FilterMap, FilterStage, FlatMap, MapStage, Tag, TagStage, TimestampStage, TryMap,
     WatermarkStage,
 };
-use crate::flow::chain::tail::KeyFn;
-use crate::flow::logic::source::SourceLogic;
-use crate::flow::logic::stateful::StatefulLogic;
-use crate::flow::logic::{Logic, TaskInfo};
-use crate::flow::operators::aggregate::mergeable::{MergingAggregator, WindowAggregator};
-use crate::flow::operators::aggregate::{Aggregator, EmitWhen, FirstOfKey, KeyedAggregate};
-use crate::flow::operators::join::as_of::{AsOfStep, DeletesEncoded};
-use crate::flow::operators::join::interval::{JoinResults, JoinStep, Partners};
-use crate::flow::operators::low_level::OperatorStep;
-use crate::flow::operators::process::ProcessStep;
-use crate::flow::operators::sorted::OrderStep;
-use crate::flow::operators::window::gaps::{Bounds, SessionStep};
-use crate::flow::operators::window::triggers::{Plain, Results};
-use crate::flow::operators::window::{Spans, WindowStep};
-use crate::stand_in::NewReader;
+use crate::dataplane::flow::chain::tail::KeyFn;
+use crate::dataplane::flow::logic::source::SourceLogic;
+use crate::dataplane::flow::logic::stateful::StatefulLogic;
+use crate::dataplane::flow::logic::{Logic, TaskInfo};
+use crate::dataplane::flow::operators::aggregate::mergeable::{
+    MergingAggregator, WindowAggregator,
+};
+use crate::dataplane::flow::operators::aggregate::{
+    Aggregator, EmitWhen, FirstOfKey, KeyedAggregate,
+};
+use crate::dataplane::flow::operators::join::as_of::{AsOfStep, DeletesEncoded};
+use crate::dataplane::flow::operators::join::interval::{JoinResults, JoinStep, Partners};
+use crate::dataplane::flow::operators::low_level::OperatorStep;
+use crate::dataplane::flow::operators::process::ProcessStep;
+use crate::dataplane::flow::operators::sorted::OrderStep;
+use crate::dataplane::flow::operators::window::gaps::{Bounds, SessionStep};
+use crate::dataplane::flow::operators::window::triggers::{Plain, Results};
+use crate::dataplane::flow::operators::window::{Spans, WindowStep};
+use crate::dataplane::stand_in::NewReader;
 use crate::time::{EventTime, Time};
 
 /// A chain of operators that ends in records of one type.

@@ -6,12 +6,12 @@ use alloc::vec::Vec;
 use core::sync::atomic::Ordering;
 
 use crate::common::dag::{Graph, GraphWarning, LATE_OUTPUT, Partitioner};
+use crate::dataplane::flow::operators::join::interval::Partners;
+use crate::dataplane::flow::operators::window::Spans;
+use crate::dataplane::flow::operators::window::gaps::Bounds;
 use crate::dsl::app::SourceInfo;
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobBuilder, JobError, UpstreamLink};
 use crate::dsl::model::{Model, ModelNode, ModelOp};
-use crate::flow::operators::join::interval::Partners;
-use crate::flow::operators::window::Spans;
-use crate::flow::operators::window::gaps::Bounds;
 use crate::time::Duration;
 
 /// What the checks know about the streams of a job, beyond its model. The numbers are indexes in

@@ -9,15 +9,17 @@ use crate::api::key::Key;
 use crate::api::record::Record;
 use crate::api::window::Window;
 use crate::common::dag::Partitioner;
+use crate::dataplane::flow::chain::tail::KeyFn;
+use crate::dataplane::flow::logic::TaskInfo;
+use crate::dataplane::flow::operators::aggregate::combined::{
+    CountCombiner, KeyOfCount, SumOfCounts,
+};
+use crate::dataplane::flow::operators::window::Spans;
 use crate::dsl::builder::EdgeChoice;
 use crate::dsl::chain::{Aggregated, Flow, Windowed};
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::stream::Stream;
 use crate::dsl::window::WindowedStream;
-use crate::flow::chain::tail::KeyFn;
-use crate::flow::logic::TaskInfo;
-use crate::flow::operators::aggregate::combined::{CountCombiner, KeyOfCount, SumOfCounts};
-use crate::flow::operators::window::Spans;
 
 impl<K: Key, T: Record, C: Flow<Out = T>, KF: KeyFn<T, K>> KeyedStream<K, T, C, KF>
 where

@@ -6,9 +6,9 @@
 
 use alloc::collections::BTreeMap;
 
+use crate::dataplane::flow::operators::window::gaps::Bounds;
 use crate::dsl::builder::{JobBuilder, JobError};
 use crate::dsl::model::{ModelNode, ModelOp};
-use crate::flow::operators::window::gaps::Bounds;
 use crate::time::Duration;
 
 /// For how long behind the watermark an operator takes records. None if it takes all, or does not

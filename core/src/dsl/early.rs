@@ -5,14 +5,16 @@ use alloc::sync::Arc;
 use crate::api::key::Key;
 use crate::api::record::Record;
 use crate::api::window::{Firing, Window};
+use crate::dataplane::flow::chain::tail::KeyFn;
+use crate::dataplane::flow::operators::aggregate::mergeable::{
+    MergingAggregator, WindowAggregator,
+};
+use crate::dataplane::flow::operators::window::LATE_PORT;
+use crate::dataplane::flow::operators::window::triggers::{Early, Results};
 use crate::dsl::builder::JobError;
 use crate::dsl::chain::{FromInput, Sessions, Windowed};
 use crate::dsl::model::ModelOp;
 use crate::dsl::stream::{Stream, side};
-use crate::flow::chain::tail::KeyFn;
-use crate::flow::operators::aggregate::mergeable::{MergingAggregator, WindowAggregator};
-use crate::flow::operators::window::LATE_PORT;
-use crate::flow::operators::window::triggers::{Early, Results};
 use crate::time::Duration;
 
 /// Both kinds of windows: `$bounds` is the field that says which windows there are.

@@ -6,16 +6,18 @@ use crate::api::key::Key;
 use crate::api::process::Process;
 use crate::api::record::{Owned, Record};
 use crate::api::state::State;
+use crate::dataplane::flow::chain::tail::KeyFn;
+use crate::dataplane::flow::operators::aggregate::distinct_count::DistinctCounter;
+use crate::dataplane::flow::operators::aggregate::expiry::{ExpiryClock, ValueExpiry};
+use crate::dataplane::flow::operators::aggregate::scan::{RunningTop, Scan};
+use crate::dataplane::flow::operators::aggregate::ttl::{
+    Expiring, ExpiringDistinct, ExpiringUpdates,
+};
+use crate::dataplane::flow::operators::aggregate::{Aggregator, Count, Fold, Reduce};
 use crate::dsl::chain::{Flow, Processed, WithLate};
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::model::ModelOp;
 use crate::dsl::stream::Stream;
-use crate::flow::chain::tail::KeyFn;
-use crate::flow::operators::aggregate::distinct_count::DistinctCounter;
-use crate::flow::operators::aggregate::expiry::{ExpiryClock, ValueExpiry};
-use crate::flow::operators::aggregate::scan::{RunningTop, Scan};
-use crate::flow::operators::aggregate::ttl::{Expiring, ExpiringDistinct, ExpiringUpdates};
-use crate::flow::operators::aggregate::{Aggregator, Count, Fold, Reduce};
 use crate::time::Duration;
 
 /// A keyed stream whose state has a time to live.

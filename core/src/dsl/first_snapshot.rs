@@ -9,9 +9,9 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
+use crate::dataplane::flow::operators::join::interval::Partners;
 use crate::dsl::builder::{JobBuilder, JobError};
 use crate::dsl::model::{ModelNode, ModelOp};
-use crate::flow::operators::join::interval::Partners;
 
 impl JobBuilder {
     /// The operators that get the records of a source, or results that keep their times. A join

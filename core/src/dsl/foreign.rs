@@ -10,23 +10,23 @@ use crate::api::either::Either;
 use crate::api::key::Key;
 use crate::api::record::{Owned, Record, encoded, type_name};
 use crate::common::dag::LATE_OUTPUT;
+use crate::dataplane::flow::chain::push::Push;
+use crate::dataplane::flow::chain::stages::{ToLeft, ToRight};
+use crate::dataplane::flow::chain::tail::KeyFn;
+use crate::dataplane::flow::logic::{Logic, TaskInfo};
+use crate::dataplane::flow::operators::join::foreign_key::{
+    ForeignKey, ForeignKeyJoin, LeftChange, LeftRows, PairFn,
+};
+use crate::dataplane::flow::operators::join::interval::{JoinKind, decode};
+use crate::dataplane::flow::operators::join::newest::{LeftKey, NewestResults, VersionedRow};
+use crate::dataplane::flow::operators::join::table::IsDeleteFn;
+use crate::dataplane::flow::operators::process::SIDE_PORT;
 use crate::dsl::builder::DraftProcessor;
 use crate::dsl::chain::{Flow, FromInput, Processed};
 use crate::dsl::join::{EitherStream, tagging};
 use crate::dsl::keyed::{KeyedStream, key_bytes};
 use crate::dsl::model::{ModelKey, ModelOp};
 use crate::dsl::stream::{Stream, side, step};
-use crate::flow::chain::push::Push;
-use crate::flow::chain::stages::{ToLeft, ToRight};
-use crate::flow::chain::tail::KeyFn;
-use crate::flow::logic::{Logic, TaskInfo};
-use crate::flow::operators::join::foreign_key::{
-    ForeignKey, ForeignKeyJoin, LeftChange, LeftRows, PairFn,
-};
-use crate::flow::operators::join::interval::{JoinKind, decode};
-use crate::flow::operators::join::newest::{LeftKey, NewestResults, VersionedRow};
-use crate::flow::operators::join::table::IsDeleteFn;
-use crate::flow::operators::process::SIDE_PORT;
 use crate::time::Duration;
 
 /// Two tables that are joined by a foreign key; made by [`KeyedStream::join_foreign`]. The next

@@ -10,6 +10,14 @@ use crate::api::key::Key;
 use crate::api::process::Process;
 use crate::api::record::{Owned, Record, encoded, type_name};
 use crate::common::dag::LATE_OUTPUT;
+use crate::dataplane::flow::chain::stages::{Tag, ToLeft, ToRight};
+use crate::dataplane::flow::chain::tail::{EitherKey, KeyFn};
+use crate::dataplane::flow::operators::aggregate::scan::Scan;
+use crate::dataplane::flow::operators::join::as_of::DeletesEncoded;
+use crate::dataplane::flow::operators::join::interval::{
+    Inner, JoinKind, JoinResults, Left, Outer, Partners, decode,
+};
+use crate::dataplane::flow::operators::window::{LATE_PORT, Windows};
 use crate::dsl::builder::JobError;
 use crate::dsl::chain::{Flow, FromInput, Joined, Ordered, Processed, Tagged, WithLate};
 use crate::dsl::expiring::ExpiringStream;
@@ -17,14 +25,6 @@ use crate::dsl::keyed::{KeyedStream, key_bytes};
 use crate::dsl::model::ModelOp;
 use crate::dsl::stream::{Stream, port, side, step};
 use crate::dsl::window::{TimeWindows, Tumbling, WindowKind};
-use crate::flow::chain::stages::{Tag, ToLeft, ToRight};
-use crate::flow::chain::tail::{EitherKey, KeyFn};
-use crate::flow::operators::aggregate::scan::Scan;
-use crate::flow::operators::join::as_of::DeletesEncoded;
-use crate::flow::operators::join::interval::{
-    Inner, JoinKind, JoinResults, Left, Outer, Partners, decode,
-};
-use crate::flow::operators::window::{LATE_PORT, Windows};
 use crate::time::Duration;
 
 /// Partners whose event times are near each other, for [`KeyedStream::join`].

@@ -12,6 +12,18 @@ use crate::api::process::Process;
 use crate::api::record::{Owned, Record, encoded};
 use crate::api::state::State;
 use crate::common::dag::{LATE_OUTPUT, Partitioner, Port};
+use crate::dataplane::flow::chain::tail::{ByKey, KeyFn};
+use crate::dataplane::flow::logic::TaskInfo;
+use crate::dataplane::flow::operators::aggregate::mergeable::{
+    MergingAggregator, WindowAggregator,
+};
+use crate::dataplane::flow::operators::aggregate::periodic::Pacing;
+use crate::dataplane::flow::operators::aggregate::scan::{RunningTop, Scan};
+use crate::dataplane::flow::operators::aggregate::{Aggregator, Count, EmitWhen, Fold, Reduce};
+use crate::dataplane::flow::operators::process::SIDE_PORT;
+use crate::dataplane::flow::operators::window::gaps::Bounds;
+use crate::dataplane::flow::operators::window::triggers::Plain;
+use crate::dataplane::flow::operators::window::{LATE_PORT, Spans, Window};
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobError, SharedBuilder, UpstreamLink};
 use crate::dsl::chain::{
     Aggregated, Distinct, Flow, FromInput, Ordered, Processed, Sessions, Windowed, WithLate,
@@ -20,16 +32,6 @@ use crate::dsl::expiring::ExpiringStream;
 use crate::dsl::model::{ModelAggregate, ModelOp, ModelScan};
 use crate::dsl::stream::{Stream, port, side};
 use crate::dsl::window::WindowKind;
-use crate::flow::chain::tail::{ByKey, KeyFn};
-use crate::flow::logic::TaskInfo;
-use crate::flow::operators::aggregate::mergeable::{MergingAggregator, WindowAggregator};
-use crate::flow::operators::aggregate::periodic::Pacing;
-use crate::flow::operators::aggregate::scan::{RunningTop, Scan};
-use crate::flow::operators::aggregate::{Aggregator, Count, EmitWhen, Fold, Reduce};
-use crate::flow::operators::process::SIDE_PORT;
-use crate::flow::operators::window::gaps::Bounds;
-use crate::flow::operators::window::triggers::Plain;
-use crate::flow::operators::window::{LATE_PORT, Spans, Window};
 use crate::time::Duration;
 
 /// As [`Stream::finish`], with a route.

@@ -6,12 +6,12 @@ use core::marker::PhantomData;
 
 use crate::api::operator::Operator;
 use crate::common::dag::Partitioner;
+use crate::dataplane::flow::chain::tail::OneLane;
 use crate::dsl::app::App;
 use crate::dsl::builder::{EdgeChoice, SharedBuilder};
 use crate::dsl::chain::{Flow, Operated};
 use crate::dsl::model::ModelOp;
 use crate::dsl::stream::Stream;
-use crate::flow::chain::tail::OneLane;
 
 /// Puts operators of your own into an app's graph, each with the partitioner of its input.
 pub struct GraphBuilder {

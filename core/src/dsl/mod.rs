@@ -104,7 +104,7 @@ mod total;
 mod window;
 mod zones;
 
-pub use crate::flow::operators::total::Amount;
+pub use crate::dataplane::flow::operators::total::Amount;
 pub use app::{
     App, Content, Job, RecordType, Settings, SinkAdmin, SinkInfo, SourceAdmin, SourceInfo,
 };

@@ -7,9 +7,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::sync::atomic::{AtomicBool, Ordering};
 
-use crate::flow::operators::join::interval::{JoinKind, Partners};
-use crate::flow::operators::window::Spans;
-use crate::flow::operators::window::gaps::Bounds;
+use crate::dataplane::flow::operators::join::interval::{JoinKind, Partners};
+use crate::dataplane::flow::operators::window::Spans;
+use crate::dataplane::flow::operators::window::gaps::Bounds;
 use crate::time::{Duration, EventTime};
 
 /// Processes one record: gets its event time and its bytes, and emits to ports, or returns why the

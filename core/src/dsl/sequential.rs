@@ -11,10 +11,10 @@ use alloc::vec::Vec;
 use crate::api::key::Key;
 use crate::api::record::Record;
 use crate::common::dag::Partitioner;
+use crate::dataplane::flow::chain::tail::KeyFn;
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobBuilder, JobError, UpstreamLink};
 use crate::dsl::chain::Flow;
 use crate::dsl::keyed::KeyedStream;
-use crate::flow::chain::tail::KeyFn;
 use crate::id::ProcessorId;
 
 /// A source whose records have an order.

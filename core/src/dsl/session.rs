@@ -6,14 +6,16 @@ use crate::api::key::Key;
 use crate::api::record::{Owned, Record};
 use crate::api::state::State;
 use crate::api::window::Window;
+use crate::dataplane::flow::chain::tail::KeyFn;
+use crate::dataplane::flow::operators::aggregate::mergeable::{
+    DistinctCount, FoldMerge, ListAggregator, Top,
+};
+use crate::dataplane::flow::operators::aggregate::{Count, Fold, Reduce};
+use crate::dataplane::flow::operators::window::gaps::Bounds;
 use crate::dsl::chain::{Flow, Sessions};
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::stream::Stream;
 use crate::dsl::window::WindowKind;
-use crate::flow::chain::tail::KeyFn;
-use crate::flow::operators::aggregate::mergeable::{DistinctCount, FoldMerge, ListAggregator, Top};
-use crate::flow::operators::aggregate::{Count, Fold, Reduce};
-use crate::flow::operators::window::gaps::Bounds;
 use crate::time::Duration;
 
 /// Sessions: records of a key that are less than a gap apart belong together.

@@ -1,12 +1,12 @@
-//! Where a test puts its [stand-ins](crate::stand_in) into a job.
+//! Where a test puts its [stand-ins](crate::dataplane::stand_in) into a job.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use crate::api::sink::{Sink, SinkConnector};
 use crate::api::source::{Source, SourceConnector};
+use crate::dataplane::stand_in::{EncodedRecord, ErasedType, NewReader, NewWriter};
 use crate::dsl::app::{SinkAdmin, SourceAdmin};
-use crate::stand_in::{EncodedRecord, ErasedType, NewReader, NewWriter};
 
 /// Is asked for each source and sink while a job is described.
 #[doc(hidden)]

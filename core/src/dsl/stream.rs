@@ -12,21 +12,21 @@ use crate::api::key::Key;
 use crate::api::record::{Meta, Owned, Record, Ref, encoded, type_name};
 use crate::api::sink::{Sink, SinkConnector, SinkTask};
 use crate::common::dag::{Kind, Partitioner, Port};
+use crate::dataplane::flow::chain::stages::Emitter;
+use crate::dataplane::flow::chain::tail::{
+    BorrowedKey, ByFunction, EXCHANGE, KeyFn, OneLane, OwnedKey, PortTail, Route, SplitTail,
+    no_branch,
+};
+use crate::dataplane::flow::logic::sink::SinkLogic;
+use crate::dataplane::flow::logic::{Factory, TaskInfo};
+use crate::dataplane::stand_in::ErasedType;
 use crate::dsl::app::SinkInfo;
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobError, SharedBuilder, UpstreamLink};
 use crate::dsl::chain::{FilterMapped, Filtered, FlatMapped, Flow, FromInput, Mapped, TryMapped};
 use crate::dsl::event_time::watermarks_of;
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::model::{ModelOp, ModelStep};
-use crate::flow::chain::stages::Emitter;
-use crate::flow::chain::tail::{
-    BorrowedKey, ByFunction, EXCHANGE, KeyFn, OneLane, OwnedKey, PortTail, Route, SplitTail,
-    no_branch,
-};
-use crate::flow::logic::sink::SinkLogic;
-use crate::flow::logic::{Factory, TaskInfo};
 use crate::id::ProcessorId;
-use crate::stand_in::ErasedType;
 use crate::time::EventTime;
 
 /// A stream of records of type `T`. `C` is the chain of operators that run together before this

@@ -12,18 +12,18 @@ use crate::api::record::{Owned, Record};
 use crate::api::table::{TableProcess, TableRows, WithTable};
 use crate::common::collect::CollectMap;
 use crate::common::dag::{Partitioner, Port};
+use crate::dataplane::flow::chain::lookup::{LookupFilter, LookupFlatMap, LookupFn, TableFunction};
+use crate::dataplane::flow::chain::push::Push;
+use crate::dataplane::flow::chain::segment::{ChainSegment, StatelessLogic};
+use crate::dataplane::flow::chain::tail::{KeyFn, OneLane};
+use crate::dataplane::flow::logic::source::TableFeeding;
+use crate::dataplane::flow::logic::table::TableLogic;
+use crate::dataplane::flow::logic::{Factory, Logic, TaskInfo};
 use crate::dsl::builder::{DraftProcessor, EdgeChoice, JobBuilder, JobError, UpstreamLink};
 use crate::dsl::chain::{Flow, Processed};
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::model::ModelOp;
 use crate::dsl::stream::{Stream, port};
-use crate::flow::chain::lookup::{LookupFilter, LookupFlatMap, LookupFn, TableFunction};
-use crate::flow::chain::push::Push;
-use crate::flow::chain::segment::{ChainSegment, StatelessLogic};
-use crate::flow::chain::tail::{KeyFn, OneLane};
-use crate::flow::logic::source::TableFeeding;
-use crate::flow::logic::table::TableLogic;
-use crate::flow::logic::{Factory, Logic, TaskInfo};
 
 /// A stream `S` whose next operator reads a table with keys `K` and values `V`.
 #[must_use = "nothing reads the table before an operator follows"]

@@ -8,16 +8,16 @@ use core::marker::PhantomData;
 use crate::api::key::Key;
 use crate::api::record::{Owned, Record, encoded, type_name};
 use crate::common::dag::LATE_OUTPUT;
+use crate::dataplane::flow::chain::tail::KeyFn;
+use crate::dataplane::flow::operators::join::interval::decode;
+use crate::dataplane::flow::operators::total::{
+    Amount, KeyOfTotal, Replace, RowReplacement, RowSummands, Summand, TotalDelta,
+};
 use crate::dsl::chain::{Aggregated, Flow};
 use crate::dsl::expiring::ExpiringStream;
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::model::{Model, ModelKey, ModelOp, ModelScan};
 use crate::dsl::stream::{Stream, step};
-use crate::flow::chain::tail::KeyFn;
-use crate::flow::operators::join::interval::decode;
-use crate::flow::operators::total::{
-    Amount, KeyOfTotal, Replace, RowReplacement, RowSummands, Summand, TotalDelta,
-};
 use crate::time::{Duration, EventTime};
 
 type TotalStream<G, V> = Stream<(G, V), Aggregated<TotalDelta<G, V>, G, KeyOfTotal, Replace>>;

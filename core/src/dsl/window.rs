@@ -6,13 +6,13 @@ use crate::api::key::Key;
 use crate::api::record::{Owned, Record};
 use crate::api::state::State;
 use crate::api::window::{Calendar, Window};
+use crate::dataplane::flow::chain::tail::KeyFn;
+use crate::dataplane::flow::operators::aggregate::mergeable::{DistinctCount, ListAggregator, Top};
+use crate::dataplane::flow::operators::aggregate::{Count, Fold, Reduce};
+use crate::dataplane::flow::operators::window::{Spans, Windows};
 use crate::dsl::chain::{Flow, Windowed};
 use crate::dsl::keyed::KeyedStream;
 use crate::dsl::stream::Stream;
-use crate::flow::chain::tail::KeyFn;
-use crate::flow::operators::aggregate::mergeable::{DistinctCount, ListAggregator, Top};
-use crate::flow::operators::aggregate::{Count, Fold, Reduce};
-use crate::flow::operators::window::{Spans, Windows};
 use crate::time::{Duration, hours};
 
 /// A kind of windows, for [`KeyedStream::window`].

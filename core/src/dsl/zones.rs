@@ -263,7 +263,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::flow::operators::window::Spans;
+    use crate::dataplane::flow::operators::window::Spans;
     use crate::time::hours;
 
     const HOUR: i64 = 3_600;

@@ -15,9 +15,10 @@ use super::sockets::{ConnectionEvent, LocalIdentity, SocketTable};
 use super::{Fault, Faults};
 use crate::app::reports::{MasterReports, OrderChange};
 use crate::app::{AppMaster, Failure, Outcome, QuarantineRequest};
-use crate::checkpoint::LogError;
-use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
 use crate::common::limits::{GRACE, PROGRESS_EPOCHS, SUCCESSOR_INTERVAL};
+use crate::dataplane::checkpoint::LogError;
+use crate::dataplane::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
+use crate::dataplane::task::World;
 use crate::effect::Effect;
 use crate::id::{AppId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId};
 use crate::protocol::control::{
@@ -29,7 +30,6 @@ use crate::protocol::link::{Link, LinkEvent};
 use crate::protocol::message::{Input, Message};
 use crate::protocol::metrics::{AppFigures, AuditFigures, ProcessFigures};
 use crate::request::{Level, Notice, Place};
-use crate::task::World;
 use crate::time::Time;
 
 /// Most characters of a warning in a report to the masters. The log of the app master has all of

@@ -8,11 +8,11 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::app::QuarantineResult;
+use crate::dataplane::task::QuarantineGroup;
 use crate::id::{Epoch, NodeId, RequestId};
 use crate::protocol::control::{Address, ClientRequest, Reason, Reply};
 use crate::protocol::metrics::{AppFigures, ProcessFigures};
 use crate::protocol::tail::TailRecord;
-use crate::task::QuarantineGroup;
 
 /// A command to a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,8 +14,9 @@ use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::sockets::{ConnectionEvent, LocalIdentity, SocketTable};
 use super::{Fault, Faults};
 use crate::common::limits::FIGURES_INTERVAL;
+use crate::dataplane::executor::{Activity, Executor, PreparedState, Program};
+use crate::dataplane::task::World;
 use crate::effect::Effect;
-use crate::executor::{Activity, Executor, PreparedState, Program};
 use crate::id::{AppId, AppTerm, ConnectionId, ExecutorId, Incarnation, TaskId};
 use crate::protocol::control::health::COMPLAINTS_MAX;
 use crate::protocol::control::{Address, LaunchOrder, Peer, Role};
@@ -26,7 +27,6 @@ use crate::protocol::link::{Link, LinkEvent};
 use crate::protocol::message::{Input, Message};
 use crate::protocol::metrics::{ExecutorSample, ProcessFigures, Stopwatch};
 use crate::request::{Level, Notice, Place};
-use crate::task::World;
 use crate::time::Time;
 
 /// What an executor needs to know at its start.

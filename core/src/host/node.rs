@@ -12,6 +12,7 @@ use super::names::name_nodes;
 use super::process::{Answer, Command, Process, ProcessEffect, ProcessInput};
 use super::requests::{DueRequest, NodeRequests};
 use super::sockets::{CloseCause, ConnectionEvent, LocalIdentity, SocketTable};
+use crate::dataplane::task::World;
 use crate::id::{ConnectionId, Incarnation, NodeId};
 use crate::master::duties::WORKERS_MAX;
 use crate::master::quorum::Formation;
@@ -20,7 +21,6 @@ use crate::protocol::control::{
     Address, ClientRequest, ControlMessage, HealthMessage, Peer, Reply, Resources, VoteClaim,
 };
 use crate::scheduler::Scheduler;
-use crate::task::World;
 use crate::time::Time;
 use crate::worker::{Worker, WorkerConfig, WorkerEffect, WorkerInput};
 

@@ -7,13 +7,13 @@
 use alloc::vec::Vec;
 
 pub use super::command::{Answer, Command};
-use crate::executor::Activity;
+use crate::dataplane::executor::Activity;
+use crate::dataplane::task::World;
 use crate::id::{ConnectionId, NodeId, TaskId, Token};
 use crate::protocol::control::{Address, LaunchOrder, ProcessId, Reason};
 use crate::protocol::wire::frame::OutgoingFrame;
 pub use crate::request::{DiskReply, DiskRequest};
 use crate::request::{IoError, IoRequest, Notice, StoreReply, StoreRequest};
-use crate::task::World;
 use crate::time::Time;
 
 /// The driver numbers connections that others have dialled, and sets this bit. A process numbers

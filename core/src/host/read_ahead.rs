@@ -17,14 +17,16 @@ use alloc::vec::Vec;
 
 use crate::api::sink::ObjectRef;
 use crate::app::{EXECUTORS_WAIT, seat_among};
-use crate::checkpoint::record::{EpochRecord, FOLDER, Record, TaskKey, number_of, object_name};
-use crate::checkpoint::retention::is_sst_file;
 use crate::common::dag::Kind;
 use crate::common::limits::{
     READ_AHEAD_BYTES_MIN, READ_AHEAD_LOOK_INTERVAL, READ_AHEAD_LOOK_MAX, READ_AHEAD_MAX,
     READ_AHEAD_OBJECTS_MAX, READ_AHEAD_ROUNDS_MAX,
 };
-use crate::executor::{PreparedState, Program};
+use crate::dataplane::checkpoint::record::{
+    EpochRecord, FOLDER, Record, TaskKey, number_of, object_name,
+};
+use crate::dataplane::checkpoint::retention::is_sst_file;
+use crate::dataplane::executor::{PreparedState, Program};
 use crate::id::{AppTerm, LogNumber, TaskId, Token};
 use crate::master::duties::{START_PATIENCE, lowest_inherited_term};
 use crate::protocol::control::{LaunchOrder, Role};
@@ -330,12 +332,12 @@ mod tests {
     use alloc::string::String;
 
     use super::*;
-    use crate::checkpoint::record::{ClosedRecord, Fence, Identity};
     use crate::common::dag::{Graph, Processor};
+    use crate::dataplane::checkpoint::record::{ClosedRecord, Fence, Identity};
+    use crate::dataplane::task::{QuarantinePolicy, TaskOptions};
     use crate::id::{AppId, Epoch, ExecutorId};
     use crate::protocol::control::{AppSpec, ProcessId};
     use crate::protocol::message::TaskSnapshot;
-    use crate::task::{QuarantinePolicy, TaskOptions};
 
     /// What an executor reads ahead whose app uses the state folder of app 1.
     fn ahead(app: u64, executor: u32) -> Option<ReadAhead> {

@@ -11,15 +11,16 @@ use super::control::ControlLines;
 use super::process::{ACCEPTED, Process as _, ProcessEffect, ProcessInput};
 use super::sockets::{CloseCause, ConnectionEvent, LocalIdentity, SocketTable};
 use crate::api::files::{FileInfo, Files};
-use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
-use crate::checkpoint::record::Identity;
-use crate::checkpoint::recovery::RecoveryError;
 use crate::common::fault::NoFaults;
 use crate::common::limits::{
     HANDSHAKE_TIMEOUT, HEARTBEAT_INTERVAL, MESSAGE_BYTES_MAX, PING_INTERVAL, SILENCE_MAX,
     STRANGERS_MAX,
 };
-use crate::flow::chain::push::Unguarded;
+use crate::dataplane::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
+use crate::dataplane::checkpoint::record::Identity;
+use crate::dataplane::checkpoint::recovery::RecoveryError;
+use crate::dataplane::flow::chain::push::Unguarded;
+use crate::dataplane::task::World;
 use crate::id::{
     AppId, AppTerm, Attempt, ConnectionId, Epoch, ExecutorId, Incarnation, NodeId, ProcessorId,
     RequestId, TaskId,
@@ -34,7 +35,6 @@ use crate::protocol::message::{Deployment, Message, Partition, TaskDeployment};
 use crate::protocol::wire::decode_message;
 use crate::protocol::wire::stream::{Decoder, WireEntry, encode_entry, kind};
 use crate::request::IoError;
-use crate::task::World;
 use crate::time::{Duration, Time, WallTime};
 
 const A: Peer = Peer::Node(NodeId(1));

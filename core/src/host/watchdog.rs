@@ -13,13 +13,13 @@ use super::control::ControlLines;
 use super::process::{Process, ProcessEffect, ProcessInput};
 use super::sockets::{ConnectionEvent, LocalIdentity, SocketTable};
 use crate::common::limits::{FILE_READ_MAX, HEARTBEAT_INTERVAL};
+use crate::dataplane::task::World;
 use crate::id::NodeId;
 use crate::protocol::control::{ControlMessage, LaunchOrder, Peer, Role};
-use crate::task::World;
 use crate::time::Time;
 
 /// The watchdog of an executor.
-/// [`Guard::current_turn`](crate::flow::chain::push::Guard::current_turn) tells it what the
+/// [`Guard::current_turn`](crate::dataplane::flow::chain::push::Guard::current_turn) tells it what the
 /// executor's thread does.
 pub struct PulseProcess {
     sockets: SocketTable,

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use gear_core::api::Either;
 use gear_core::clock::Watermarks;
+use gear_core::dataplane::flow::chain::push::QuarantineCause;
+use gear_core::dataplane::flow::operators::join::interval::Partners;
 use gear_core::dsl::{App, AsOf, JobError, Settings, Within};
-use gear_core::flow::chain::push::QuarantineCause;
-use gear_core::flow::operators::join::interval::Partners;
 use gear_core::time::{Duration, hours};
 use proptest::prelude::*;
 

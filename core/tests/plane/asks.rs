@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use gear_core::api::DeadLetter;
 use gear_core::common::limits::ASKED_BYTES_MAX;
+use gear_core::dataplane::task::StepOutcome;
 use gear_core::dsl::Stream;
 use gear_core::effect::{Answering, IoRequest, Question};
 use gear_core::protocol::message::Item;
-use gear_core::task::StepOutcome;
 use gear_core::time::{Duration, millis, seconds};
 
 use crate::at_most_once::at_most_once;

@@ -3,10 +3,10 @@
 use gear_core::api::{DeadLetter, Operator, OperatorContext};
 use gear_core::clock::Watermarks;
 use gear_core::common::dag::Partitioner;
+use gear_core::dataplane::flow::chain::push::Quarantined;
+use gear_core::dataplane::task::{ReplayCounts, encode_quarantine};
 use gear_core::dsl::{App, GraphBuilder, JobError, Settings, Stream};
-use gear_core::flow::chain::push::Quarantined;
 use gear_core::protocol::message::Replayed;
-use gear_core::task::{ReplayCounts, encode_quarantine};
 use gear_core::time::EventTime;
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,9 +1,9 @@
 //! Early results of windows, and which result is which.
 
 use gear_core::api::Firing::{self, Early, Last, Late};
+use gear_core::dataplane::flow::operators::window::Window;
+use gear_core::dataplane::task::StepOutcome;
 use gear_core::dsl::{Session, Stream, Tumbling};
-use gear_core::flow::operators::window::Window;
-use gear_core::task::StepOutcome;
 use gear_core::time::{Duration, Time, WallTime};
 
 use crate::rig::{Plane, Restore, Rig, drain, restore};

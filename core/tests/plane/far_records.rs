@@ -8,9 +8,9 @@ use gear_core::api::source::{
 };
 use gear_core::clock::Watermarks;
 use gear_core::common::limits::{JUMP_RECORDS, JUMP_SILENCE};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::dsl::{App, Settings};
 use gear_core::effect::IoError;
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::protocol::message::{EpochStart, Item, Partition, TaskSnapshot};
 use gear_core::time::{Duration, EventTime, Time, WallTime, hours, seconds};

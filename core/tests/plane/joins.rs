@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use gear_core::api::{Either, Process, ProcessContext, States, ValueState};
 use gear_core::clock::Watermarks;
+use gear_core::dataplane::flow::operators::join::interval::Partners;
 use gear_core::dsl::{App, AsOf, Settings, Sliding, Stream, TimeWindows, Tumbling, Within};
-use gear_core::flow::operators::join::interval::Partners;
 use gear_core::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -11,17 +11,17 @@ use gear_core::api::{Record, Ref};
 use gear_core::common::limits::{
     BATCH_BYTES, CHANNEL_WINDOW_BYTES, KEY_GROUPS_DEFAULT, WAITING_ROOM_BYTES,
 };
+use gear_core::dataplane::executor::{Activity, Executor, Program};
+use gear_core::dataplane::flow::batch::Batch;
+use gear_core::dataplane::flow::chain::push::Meta;
+use gear_core::dataplane::task::World;
 use gear_core::dsl::{App, Job, Settings, Stream};
 use gear_core::effect::{Effect, IoError, Place};
-use gear_core::executor::{Activity, Executor, Program};
-use gear_core::flow::batch::Batch;
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::{AppTerm, Attempt, Epoch, ExecutorId, TaskId};
 use gear_core::protocol::control::Address;
 use gear_core::protocol::message::{
     Deployment, EpochStart, Input, Item, Message, Partition, Pending, TaskDeployment,
 };
-use gear_core::task::World;
 use gear_core::time::{EventTime, Time, WallTime};
 
 use crate::rig::{Catch, Plane, drain, options};

@@ -1,8 +1,8 @@
 //! Whether a version of a job can read the state of another one, before it has to.
 
+use gear_core::dataplane::executor::Program;
+use gear_core::dataplane::task::{QuarantinePolicy, TaskOptions};
 use gear_core::dsl::{Session, Stream, Tumbling};
-use gear_core::executor::Program;
-use gear_core::task::{QuarantinePolicy, TaskOptions};
 use gear_core::time::Duration;
 
 use crate::rig::{Plane, drain};

@@ -1,8 +1,8 @@
 //! State that an older program has written: the bytes below are its snapshots.
 
 use gear_core::api::sink::ObjectRef;
+use gear_core::dataplane::flow::operators::window::Window;
 use gear_core::dsl::{Stream, Tumbling};
-use gear_core::flow::operators::window::Window;
 use gear_core::protocol::message::TaskSnapshot;
 use gear_core::time::{Duration, EventTime, WallTime, minutes};
 

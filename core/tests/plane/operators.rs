@@ -3,10 +3,10 @@
 use gear_core::api::{Operator, OperatorContext, StateScope};
 use gear_core::clock::Watermarks;
 use gear_core::common::dag::Partitioner;
+use gear_core::dataplane::task::StepOutcome;
 use gear_core::dsl::{App, GraphBuilder, Settings};
 use gear_core::id::Epoch;
 use gear_core::protocol::message::{Barrier, EpochStart, Item};
-use gear_core::task::StepOutcome;
 use gear_core::time::{EventTime, WallTime};
 
 use crate::rig::{Plane, Rig, drain, nothing, restore};

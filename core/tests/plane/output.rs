@@ -6,11 +6,11 @@ use gear_core::api::Record;
 use gear_core::api::sink::{
     Answered, Request, Sink, SinkConnector, SinkContext, SinkTask, Waiting,
 };
+use gear_core::dataplane::flow::chain::push::Meta;
+use gear_core::dataplane::task::StepOutcome;
 use gear_core::effect::{Blob, IoError, IoErrorKind, IoRequest};
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
 use gear_core::protocol::message::{ObjectRef, Pending};
-use gear_core::task::StepOutcome;
 use gear_core::time::{Duration, Time};
 
 use crate::rig::{Plane, Restore, Rig};

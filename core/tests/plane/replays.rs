@@ -3,10 +3,10 @@
 use std::cell::Cell;
 
 use gear_core::api::{Process, ProcessContext, States};
+use gear_core::dataplane::flow::chain::push::Quarantined;
+use gear_core::dataplane::task::{QuarantineGroup, ReplayCounts, encode_quarantine};
 use gear_core::dsl::Stream;
-use gear_core::flow::chain::push::Quarantined;
 use gear_core::protocol::message::Replayed;
-use gear_core::task::{QuarantineGroup, ReplayCounts, encode_quarantine};
 use gear_core::time::{EventTime, seconds};
 
 use crate::rig::{Drain, Plane, Restore, Rig, drain, encoded, upsert};

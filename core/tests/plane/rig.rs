@@ -14,20 +14,20 @@ use gear_core::api::{Owned, Record};
 use gear_core::clock::Watermarks;
 use gear_core::common::dag::Kind;
 use gear_core::common::limits::KEY_GROUPS_DEFAULT;
+use gear_core::dataplane::flow::batch::Batch;
+use gear_core::dataplane::flow::chain::push::{Guard, Meta, Quarantined};
+use gear_core::dataplane::flow::logic::TaskInfo;
+use gear_core::dataplane::flow::outputs::{OutputEdge, Outputs};
+use gear_core::dataplane::task::{
+    QuarantineGroup, QuarantinePolicy, StepOutcome, Task, TaskOptions, TaskParts, World,
+    decode_quarantine,
+};
 use gear_core::dsl::{App, Job, Settings, Stream};
 use gear_core::effect::StoreRequest::{self, Get, ReadRanges};
 use gear_core::effect::{Effect, IoError, IoRequest, StoreReply};
-use gear_core::flow::batch::Batch;
-use gear_core::flow::chain::push::{Guard, Meta, Quarantined};
-use gear_core::flow::logic::TaskInfo;
-use gear_core::flow::outputs::{OutputEdge, Outputs};
 use gear_core::id::{Attempt, ChannelId, Epoch, TaskId, Token};
 use gear_core::protocol::message::{
     Barrier, EpochStart, ErrorKind, Item, Message, Partition, Pending, TaskDeployment, TaskSnapshot,
-};
-use gear_core::task::{
-    QuarantineGroup, QuarantinePolicy, StepOutcome, Task, TaskOptions, TaskParts, World,
-    decode_quarantine,
 };
 use gear_core::time::{Duration, EventTime, Time, WallTime};
 

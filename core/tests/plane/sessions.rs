@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use gear_core::api::{Malformed, Record};
+use gear_core::dataplane::flow::operators::window::Window;
 use gear_core::dsl::{Records, Session, Stream, Tumbling};
-use gear_core::flow::operators::window::Window;
 use gear_core::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;

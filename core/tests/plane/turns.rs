@@ -4,9 +4,9 @@
 use gear_core::api::files::Files;
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::clock::Watermarks;
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::dsl::{App, Settings};
 use gear_core::effect::IoError;
-use gear_core::flow::chain::push::Meta;
 use gear_core::protocol::message::{Item, Partition};
 use gear_core::time::{EventTime, Time, millis, seconds};
 

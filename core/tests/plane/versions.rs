@@ -5,8 +5,8 @@ use std::marker::PhantomData;
 use gear_core::api::{Either, ListState, MapState, Owned, Process, ProcessContext, Record};
 use gear_core::api::{States, ValueState, Window};
 use gear_core::clock::Watermarks;
+use gear_core::dataplane::flow::operators::join::interval::Partners;
 use gear_core::dsl::{App, AsOf, Session, Settings, Stream, Tumbling, Within};
-use gear_core::flow::operators::join::interval::Partners;
 use gear_core::time::Duration;
 
 use crate::rig::{Plane, Rig, drain, nothing, restore};

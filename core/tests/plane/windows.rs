@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use gear_core::api::Calendar;
+use gear_core::dataplane::flow::chain::push::QuarantineCause;
+use gear_core::dataplane::flow::operators::window::{Window, Windows};
 use gear_core::dsl::{Session, Sliding, Stream, TimeWindows, Tumbling};
-use gear_core::flow::chain::push::QuarantineCause;
-use gear_core::flow::operators::window::{Window, Windows};
 use gear_core::time::{Duration, EventTime};
 use proptest::collection::vec;
 use proptest::prelude::*;

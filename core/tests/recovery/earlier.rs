@@ -3,8 +3,10 @@
 use gear_core::api::files::{Files, NoFiles};
 use gear_core::api::source::{Partition, SourceConnector};
 use gear_core::app::{EarlierRuns, NextRun, RerunRefusal};
-use gear_core::checkpoint::history::Records;
-use gear_core::checkpoint::record::{ClosedRecord, EpochRecord, Identity, Record, TaskKey};
+use gear_core::dataplane::checkpoint::history::Records;
+use gear_core::dataplane::checkpoint::record::{
+    ClosedRecord, EpochRecord, Identity, Record, TaskKey,
+};
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::effect::IoError;
 use gear_core::id::{AppTerm, Epoch, LogNumber};

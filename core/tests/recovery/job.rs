@@ -8,14 +8,14 @@ use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Owned, Record};
 use gear_core::app::{AppPlan, Placement, plan_job};
-use gear_core::checkpoint::Identity;
+use gear_core::dataplane::checkpoint::Identity;
+use gear_core::dataplane::executor::Program;
+use gear_core::dataplane::flow::chain::push::Meta;
+use gear_core::dataplane::task::{QuarantinePolicy, TaskOptions};
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
-use gear_core::executor::Program;
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::protocol::message::{Partition, Pending};
-use gear_core::task::{QuarantinePolicy, TaskOptions};
 use gear_core::time::{Duration, EventTime};
 
 /// The folder of the visible output.

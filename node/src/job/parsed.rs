@@ -8,8 +8,8 @@ use gear_connectors::driver::Registry;
 use gear_core::app::{AppPlan, Placement};
 use gear_core::common::collect::CollectMap;
 use gear_core::common::dag::{fit_to_range, scale};
+use gear_core::dataplane::executor::Program;
 use gear_core::dsl::{Job, Settings};
-use gear_core::executor::Program;
 use gear_core::id::ProcessorId;
 use gear_core::protocol::control::ExecutorRange;
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use gear_core::checkpoint::history::Records;
-use gear_core::checkpoint::record::{FOLDER, Record, number_of};
-use gear_core::checkpoint::{Log, LogError, LogEvent};
 use gear_core::common::collect::CollectMap;
+use gear_core::dataplane::checkpoint::history::Records;
+use gear_core::dataplane::checkpoint::record::{FOLDER, Record, number_of};
+use gear_core::dataplane::checkpoint::{Log, LogError, LogEvent};
 use gear_core::effect::{Effect, StoreReply, StoreRequest};
 use gear_core::id::LogNumber;
 use gear_core::time::{Time, WallTime};
@@ -100,7 +100,7 @@ pub(crate) async fn ask(store: &dyn ObjectStore, request: StoreRequest) -> Store
 
 #[cfg(test)]
 mod tests {
-    use gear_core::checkpoint::record::{Fence, Identity, object_name};
+    use gear_core::dataplane::checkpoint::record::{Fence, Identity, object_name};
     use gear_core::id::AppTerm;
     use object_store::memory::InMemory;
 

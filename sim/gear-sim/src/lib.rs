@@ -44,7 +44,7 @@ pub mod workload;
 #[doc(inline)]
 pub use cluster::{FaultKind, Faults};
 #[doc(inline)]
-pub use gear_core::stand_in::Recording;
+pub use gear_core::dataplane::stand_in::Recording;
 pub use random::Random;
 #[doc(inline)]
 pub use report::Ensemble;

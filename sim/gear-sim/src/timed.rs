@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use gear_core::common::limits::SLOW_CALL;
-use gear_core::flow::chain::push::{CurrentTurn, Guard, Pause};
+use gear_core::dataplane::flow::chain::push::{CurrentTurn, Guard, Pause};
 use gear_core::id::TaskId;
 use gear_core::request::BlockingRanges;
 use gear_core::time::{Duration, Time};

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use gear_core::common::limits::BATCH_BYTES;
-use gear_core::flow::batch::Batch;
+use gear_core::dataplane::flow::batch::Batch;
 use gear_core::id::{AppId, Attempt, ChannelId, ExecutorId};
 use gear_core::protocol::control::Peer;
 use gear_core::protocol::link::{Link, LinkConfig, LinkEvent};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use gear_connectors::{blackhole, generate};
 use gear_core::api::{Key, ListState, Process, ProcessContext, States};
 use gear_core::common::limits::{KEY_GROUPS_DEFAULT, SNAPSHOT_ENTRIES_PER_SLICE};
-use gear_core::flow::state::{SnapshotReader, SnapshotWriter, Table};
+use gear_core::dataplane::flow::state::{SnapshotReader, SnapshotWriter, Table};
 use gear_core::id::Epoch;
 
 use crate::allocations;

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use gear_core::flow::state::lsm;
+use gear_core::dataplane::flow::state::lsm;
 use gear_tests::process::{Ended, Room, Running};
 use serde_json::Value;
 

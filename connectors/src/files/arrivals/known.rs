@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::task::{Poll, ready};
 
 use gear_core::api::FileInfo;
-use gear_core::flow::state::SourceState;
+use gear_core::dataplane::flow::state::SourceState;
 use gear_core::time::Time;
 use serde::{Deserialize, Serialize};
 

@@ -17,8 +17,8 @@ use gear_core::api::source::{
     ARRIVALS, ConnectorFigure, EarlierPlace, Partition, SourceContext, begins_at,
 };
 use gear_core::api::{FileInfo, Files};
+use gear_core::dataplane::flow::state::SourceState;
 use gear_core::effect::IoError;
-use gear_core::flow::state::SourceState;
 use gear_core::time::{Duration, Time};
 
 use super::follow::lister::Lister;

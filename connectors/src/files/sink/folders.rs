@@ -10,8 +10,8 @@ use gear_core::api::sink::{
     Answered, ObjectRef, Sink, SinkConnector, SinkContext, SinkTarget, SinkTask, Waiting,
 };
 use gear_core::api::{Files, Record};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::{IoError, IoRequest};
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
 use gear_core::protocol::message::Pending;
 

@@ -6,8 +6,8 @@
 //! task keeps its positions and its notices.
 
 use gear_core::api::source::{Advance, Probed, Source, SourceContext};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::{IoError, IoErrorKind};
-use gear_core::flow::chain::push::Meta;
 use gear_core::protocol::message::Partition;
 use gear_core::time::EventTime;
 

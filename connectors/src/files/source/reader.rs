@@ -11,7 +11,7 @@ use gear_core::api::Record;
 use gear_core::api::source::{
     Advance, ConnectorFigure, Probed, ReadOrder, Samples, Source, SourceContext,
 };
-use gear_core::flow::chain::push::Meta;
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::protocol::message::Partition;
 use gear_core::time::{EventTime, WallTime};
 

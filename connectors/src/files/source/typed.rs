@@ -11,8 +11,8 @@ use gear_core::api::source::{
     SourceContext, TimeOrder,
 };
 use gear_core::api::{FileInfo, Files};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::IoError;
-use gear_core::flow::chain::push::Meta;
 use gear_core::protocol::message::Partition;
 use gear_core::time::WallTime;
 use serde::Deserialize;

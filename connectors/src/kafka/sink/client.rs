@@ -7,8 +7,8 @@ use std::time::Duration;
 use gear_core::api::Record;
 use gear_core::api::sink::SinkContext;
 use gear_core::common::backoff::Backoff;
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::{Blob, IoError, IoErrorKind, IoRequest};
-use gear_core::flow::chain::push::Meta;
 use gear_core::time::{EventTime, Time};
 
 use super::command::{Command, Reply, SERVICE, Values, encode};

@@ -25,8 +25,8 @@ use gear_core::api::driver::Driver;
 use gear_core::api::sink::{
     Answered, Sink, SinkConnector, SinkContext, SinkTarget, SinkTask, Waiting,
 };
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::IoError;
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Epoch, Token};
 use gear_core::protocol::message::{ObjectRef, Pending};
 use gear_core::request::Service;

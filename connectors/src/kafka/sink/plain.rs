@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use gear_core::api::Record;
 use gear_core::api::sink::{Answered, SinkContext, Waiting};
 use gear_core::common::limits::SINK_BYTES_OUTSTANDING_MAX;
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::{Blob, IoError};
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Token};
 
 use super::client::{Client, call, unexpected_reply};

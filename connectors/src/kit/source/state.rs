@@ -8,7 +8,7 @@ use std::future::poll_fn;
 use std::ops::Range;
 use std::task::Poll;
 
-use gear_core::flow::state::{Page, SourceState};
+use gear_core::dataplane::flow::state::{Page, SourceState};
 
 use super::Reader;
 use super::output::Output;

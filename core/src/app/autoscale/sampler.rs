@@ -11,9 +11,9 @@ use crate::api::source::{
 };
 use crate::app::master::AppRun;
 use crate::app::tasks::DeployedTasks;
-use crate::checkpoint::plan::{AppPlan, ProcessorPlan};
 use crate::common::dag::Partitioner;
 use crate::common::fault::{Fault, Faults};
+use crate::dataplane::checkpoint::plan::{AppPlan, ProcessorPlan};
 use crate::id::{ExecutorId, ProcessorId, TaskId};
 use crate::protocol::metrics::{ANSWERED_REQUESTS, OPEN_REQUESTS, REQUESTS_BUSY, WAITING_RECORDS};
 use crate::protocol::metrics::{ExecutorSample, STATE_WAITED};

@@ -10,10 +10,10 @@ use crate::app::{
     AppMaster, FIRST_OUTAGE_MAX, Failure, OUTAGE_BACKOFF_MAX, Outcome, RETRY_BACKOFF_MAX,
     TASK_RETRIES_MAX,
 };
-use crate::checkpoint::log::LogError;
-use crate::checkpoint::plan::{AppPlan, Placement};
-use crate::checkpoint::record::{Record, number_of};
 use crate::common::limits::{EPOCH_INTERVAL_DEFAULT, PROGRESS_EPOCHS};
+use crate::dataplane::checkpoint::log::LogError;
+use crate::dataplane::checkpoint::plan::{AppPlan, Placement};
+use crate::dataplane::checkpoint::record::{Record, number_of};
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, TaskId};
 use crate::protocol::control::Address;

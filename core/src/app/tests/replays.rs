@@ -10,11 +10,11 @@ use crate::api::sink::ObjectRef;
 use crate::app::merge::{MERGED_OBJECTS, READERS_WAIT};
 use crate::app::{QuarantineRequest, QuarantineResult};
 use crate::common::limits::REPLAY_DEADLINE;
-use crate::flow::chain::push::Quarantined;
+use crate::dataplane::flow::chain::push::Quarantined;
+use crate::dataplane::task::{QuarantineGroup, decode_quarantine, encode_quarantine};
 use crate::id::{AppTerm, Epoch, TaskId};
 use crate::protocol::message::{Input, Message, ReplayCounts, Replayed, TaskSnapshot};
 use crate::request::Place;
-use crate::task::{QuarantineGroup, decode_quarantine, encode_quarantine};
 
 /// The task that has quarantined a record, and the object with this record.
 const TASK: TaskId = TaskId { processor: COUNT, index: 0 };

@@ -7,10 +7,10 @@ use alloc::vec::Vec;
 
 use super::world::{World, plan};
 use crate::app::Outcome;
-use crate::checkpoint::record::{Record, object_name};
-use crate::checkpoint::savepoint::SavepointError;
-use crate::checkpoint::savepoint::of_ended_app;
 use crate::common::limits::SAVEPOINT_DEADLINE;
+use crate::dataplane::checkpoint::record::{Record, object_name};
+use crate::dataplane::checkpoint::savepoint::SavepointError;
+use crate::dataplane::checkpoint::savepoint::of_ended_app;
 use crate::id::{AppTerm, Epoch, LogNumber};
 use crate::protocol::metrics::Stage;
 
@@ -56,7 +56,7 @@ fn beginning(seed: u64, faults: usize, kept: BTreeMap<String, Vec<u8>>) -> World
     world
 }
 
-fn from(incarnation: u64, name: &str) -> crate::checkpoint::plan::AppPlan {
+fn from(incarnation: u64, name: &str) -> crate::dataplane::checkpoint::plan::AppPlan {
     let mut plan = plan(incarnation, 2);
     plan.term = Some(AppTerm(incarnation));
     plan.from = Some(format!("app-1/savepoints/{name}"));

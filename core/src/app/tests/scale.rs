@@ -9,13 +9,14 @@ use crate::app::savepoints::MAKING;
 use crate::app::{
     AppMaster, AppTimer, QuarantineReply, QuarantineRequest, RescaleResult, changed_parallelism,
 };
-use crate::checkpoint::LANES;
-use crate::checkpoint::history::{Records, settle};
-use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
-use crate::checkpoint::record::{
+use crate::common::dag::{Edge, Graph, Kind, Partitioner, Processor};
+use crate::dataplane::checkpoint::LANES;
+use crate::dataplane::checkpoint::history::{Records, settle};
+use crate::dataplane::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
+use crate::dataplane::checkpoint::record::{
     AttemptRecord, EpochRecord, Record, TaskKey, number_of, object_name,
 };
-use crate::common::dag::{Edge, Graph, Kind, Partitioner, Processor};
+use crate::dataplane::task::QuarantineGroup;
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, LogNumber, ProcessorId, TaskId};
 use crate::protocol::control::{Address, AppSpec, Reason};
@@ -24,7 +25,6 @@ use crate::protocol::message::{
     TaskSnapshot,
 };
 use crate::request::{Level, Notice, Place, StoreRequest};
-use crate::task::QuarantineGroup;
 use crate::time::Time;
 
 pub(super) const READ: ProcessorId = ProcessorId(0);

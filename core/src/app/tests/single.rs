@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 
 use super::world::{World, plan};
 use crate::app::{Failure, Outcome, QuarantineRequest};
-use crate::checkpoint::plan::{AppPlan, Guarantee};
-use crate::checkpoint::record::object_name;
 use crate::common::dag::{Edge, Partitioner};
+use crate::dataplane::checkpoint::plan::{AppPlan, Guarantee};
+use crate::dataplane::checkpoint::record::object_name;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, LogNumber, ProcessorId, TaskId};
 use crate::protocol::message::{Input, Message};
 use crate::protocol::metrics::Stage;

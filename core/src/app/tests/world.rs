@@ -9,11 +9,11 @@ use alloc::vec::Vec;
 
 use crate::api::sink::ObjectRef;
 use crate::app::{AppMaster, Outcome};
-use crate::checkpoint::history::{History, Records, settle};
-use crate::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
-use crate::checkpoint::record::{Identity, Record, number_of};
 use crate::common::limits::EPOCHS_RETAINED;
 use crate::common::random::Random;
+use crate::dataplane::checkpoint::history::{History, Records, settle};
+use crate::dataplane::checkpoint::plan::{AppPlan, Placement, ProcessorPlan};
+use crate::dataplane::checkpoint::record::{Identity, Record, number_of};
 use crate::effect::Effect;
 use crate::id::{AppTerm, Attempt, Epoch, ExecutorId, ProcessorId, TaskId, Token};
 use crate::protocol::message::{

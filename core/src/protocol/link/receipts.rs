@@ -1,6 +1,6 @@
 //! Credit and receipts on a link.
 //!
-//! A sender keeps its [window by delay](crate::flow::outputs), so it has to hear soon what its
+//! A sender keeps its [window by delay](crate::dataplane::flow::outputs), so it has to hear soon what its
 //! reader has processed. A *receipt* says so, and brings the credit with it. One message
 //! has the receipts of all channels.
 //!

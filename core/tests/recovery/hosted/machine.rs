@@ -8,10 +8,11 @@ use std::sync::Arc;
 
 use gear_core::api::files::NoFiles;
 use gear_core::app::AppPlan;
+use gear_core::dataplane::executor::{Activity, PreparedState, Program};
+use gear_core::dataplane::flow::chain::push::{CurrentTurn, Guard};
+use gear_core::dataplane::task::World;
 use gear_core::dsl::Job;
 use gear_core::effect::{IoError, IoErrorKind, StoreReply, StoreRequest};
-use gear_core::executor::{Activity, PreparedState, Program};
-use gear_core::flow::chain::push::{CurrentTurn, Guard};
 use gear_core::host::process::{
     ACCEPTED, Answer, Command, DiskReply, DiskRequest, Process, ProcessEffect, ProcessInput,
 };
@@ -24,7 +25,6 @@ use gear_core::master::quorum::Formation;
 use gear_core::protocol::control::{
     Address, ClientRequest, LaunchOrder, ProcessId, Reply, Resources, Role,
 };
-use gear_core::task::World;
 use gear_core::time::{Duration, Time, WallTime};
 
 use super::memory::Measured;

@@ -7,6 +7,7 @@ mod memory;
 use gear_core::app::{QuarantineResult, Stage};
 use gear_core::common::limits::TERMS_PER_APP;
 use gear_core::common::limits::{BUSY_MAX, FILE_READ_MAX, GRACE};
+use gear_core::dataplane::task::QuarantineGroup;
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId, ProcessorId, TaskId};
 use gear_core::protocol::control::{
@@ -14,7 +15,6 @@ use gear_core::protocol::control::{
     Resources, Role,
 };
 use gear_core::protocol::metrics::{AppFigures, ProcessorKind, RegionState};
-use gear_core::task::QuarantineGroup;
 use gear_core::time::Duration;
 use machine::{Machine, REFUSED};
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gear_core::change::Versions;
-use gear_core::checkpoint::history::{History, settle};
+use gear_core::dataplane::checkpoint::history::{History, settle};
 use gear_core::host::process::Answer;
 use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
 use gear_core::protocol::control::{

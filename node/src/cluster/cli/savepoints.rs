@@ -48,7 +48,7 @@ pub(super) struct Stopped<'a> {
 pub(super) async fn savepoint(client: &Client, what: &Savepoint, mut out: Output<'_>) -> CliResult {
     let app = path(&what.app);
     if let Some(name) = what.name.as_ref().filter(|_| what.delete) {
-        gear_core::checkpoint::savepoint::check_name(name)
+        gear_core::dataplane::checkpoint::savepoint::check_name(name)
             .map_err(|error| CliError::Usage(error.to_string()))?;
         let client = client.clone().within(SAVEPOINT_TIME_MAX);
         return out.done(&client.delete(&format!("{app}/savepoints/{name}")).await?);
@@ -84,10 +84,10 @@ pub(super) async fn take(client: &Client, app: &str, name: &str) -> CliResult<Sa
 
 /// Makes sure that a savepoint can get this name, before the app stops for it.
 pub(super) async fn check_free(client: &Client, app: &str, name: &str) -> CliResult {
-    let usage = |error: gear_core::checkpoint::savepoint::SavepointError| {
+    let usage = |error: gear_core::dataplane::checkpoint::savepoint::SavepointError| {
         CliError::Usage(format!("--savepoint: {error}"))
     };
-    gear_core::checkpoint::savepoint::check_name(name).map_err(usage)?;
+    gear_core::dataplane::checkpoint::savepoint::check_name(name).map_err(usage)?;
     if list(client, app).await?.iter().any(|it| it.name == name && it.complete) {
         let what = format!("the app has a savepoint `{name}` already: choose another name");
         return Err(CliError::Usage(what));

@@ -4,12 +4,12 @@ use std::time::{Duration, SystemTime};
 
 use gear_core::api::ConnectorFigure;
 use gear_core::app::Stage;
+use gear_core::dataplane::task::Latency;
 use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, MasterTerm, ProcessorId, TaskId};
 use gear_core::protocol::control::{Address, Peer, ProcessId, Role};
 use gear_core::protocol::metrics::{
     AppFigures, AuditFigures, EpochFigures, LinkFigures, ProcessFigures, TaskFigures,
 };
-use gear_core::task::Latency;
 use gear_core::time::EventTime;
 
 use super::*;

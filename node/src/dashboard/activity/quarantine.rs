@@ -7,11 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use gear_core::app::QuarantineResult;
-use gear_core::checkpoint::retention::QUARANTINE;
 use gear_core::common::collect::CollectMap;
-use gear_core::flow::chain::push::Quarantined;
-use gear_core::flow::outputs::layouts::Layouts;
-use gear_core::task::{ReplayCounts, decode_quarantine_with_layouts};
+use gear_core::dataplane::checkpoint::retention::QUARANTINE;
+use gear_core::dataplane::flow::chain::push::Quarantined;
+use gear_core::dataplane::flow::outputs::layouts::Layouts;
+use gear_core::dataplane::task::{ReplayCounts, decode_quarantine_with_layouts};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use serde::{Deserialize, Serialize};
@@ -184,8 +184,8 @@ pub(crate) struct QuarantineGroup {
 }
 
 /// The group with this id.
-pub(crate) fn group_of(id: &str) -> Option<gear_core::task::QuarantineGroup> {
-    u64::from_str_radix(id, 16).ok().map(gear_core::task::QuarantineGroup)
+pub(crate) fn group_of(id: &str) -> Option<gear_core::dataplane::task::QuarantineGroup> {
+    u64::from_str_radix(id, 16).ok().map(gear_core::dataplane::task::QuarantineGroup)
 }
 
 /// Which quarantined records were deleted.
@@ -282,9 +282,9 @@ pub(crate) struct QuarantinedObject {
 mod tests {
     use std::time::Duration;
 
-    use gear_core::checkpoint::record::{EpochRecord, Record, object_name};
+    use gear_core::dataplane::checkpoint::record::{EpochRecord, Record, object_name};
+    use gear_core::dataplane::task::encode_quarantine;
     use gear_core::id::{Epoch, LogNumber};
-    use gear_core::task::encode_quarantine;
     use object_store::memory::InMemory;
     use object_store::throttle::{ThrottleConfig, ThrottledStore};
     use tokio::time::Instant;

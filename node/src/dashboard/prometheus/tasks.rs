@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use gear_core::dataplane::task::{LATENCY_BOUNDS, Latency};
 use gear_core::id::AppId;
 use gear_core::protocol::control::Peer;
 use gear_core::protocol::metrics::{AuditFigures, LinkFigures, ProcessFigures, TaskFigures};
-use gear_core::task::{LATENCY_BOUNDS, Latency};
 use gear_core::time::EventTime;
 
 use super::families::{Families, Label};

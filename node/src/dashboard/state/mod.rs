@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
-use gear_core::lookup::{Entry, Lookup, LookupError, LookupGroup, LookupStep};
+use gear_core::dataplane::lookup::{Entry, Lookup, LookupError, LookupGroup, LookupStep};
 use object_store::ObjectStore;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -213,7 +213,7 @@ fn entries(
 #[doc(hidden)]
 #[must_use]
 pub fn state_of_object(bytes: Vec<u8>, key: &str) -> Vec<StateEntry> {
-    use gear_core::flow::state::entries::{ChainObject, entries};
+    use gear_core::dataplane::flow::state::entries::{ChainObject, entries};
 
     let Ok((object, Some(stored))) = ChainObject::open(bytes) else { return Vec::new() };
     let Ok(shape) = Shape::of("", &stored) else { return Vec::new() };

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use gear_core::api::record::take_len;
 use gear_core::api::{Record, Ref};
-use gear_core::lookup::{Entry, EntryLengths, Stored};
+use gear_core::dataplane::lookup::{Entry, EntryLengths, Stored};
 use gear_core::time::EventTime;
 use serde_json::value::RawValue;
 

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use gear_core::checkpoint::record::Identity;
 use gear_core::common::collect::CollectMap;
+use gear_core::dataplane::checkpoint::record::Identity;
 
 use super::RunError;
 use super::debug_text::Value;

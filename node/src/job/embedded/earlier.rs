@@ -3,7 +3,7 @@
 use gear_connectors::files;
 use gear_core::api::Files;
 use gear_core::app::{AppPlan, EarlierRuns, NextRun, RerunRefusal, SourceError};
-use gear_core::checkpoint::record::object_name;
+use gear_core::dataplane::checkpoint::record::object_name;
 use gear_core::dsl::Job;
 use gear_core::effect::Level;
 use gear_core::time::WallTime;

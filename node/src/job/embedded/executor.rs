@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use gear_core::dataplane::executor::Executor;
+use gear_core::dataplane::flow::chain::push::Pause;
+use gear_core::dataplane::flow::outputs::dead_letters::DeadLetters;
+use gear_core::dataplane::task::{Figures, StepOutcome, World};
 use gear_core::effect::{Effect, Notice, Place};
-use gear_core::executor::Executor;
-use gear_core::flow::chain::push::Pause;
-use gear_core::flow::outputs::dead_letters::DeadLetters;
 use gear_core::id::TaskId;
 use gear_core::protocol::message::Input;
 use gear_core::protocol::metrics::TaskFigures;
-use gear_core::task::{Figures, StepOutcome, World};
 use gear_core::time::Time;
 
 use super::store::Request;

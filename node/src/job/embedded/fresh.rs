@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use gear_connectors::files;
 use gear_connectors::schemes::{AnyFiles, AnyPerformer};
-use gear_core::checkpoint::history::Records;
-use gear_core::checkpoint::record::{
+use gear_core::dataplane::checkpoint::history::Records;
+use gear_core::dataplane::checkpoint::record::{
     EpochRecord, FOLDER, Identity, Record, number_of, object_name,
 };
-use gear_core::checkpoint::retention::{OUTPUT, QUARANTINE, STATE};
-use gear_core::checkpoint::{Log, LogError};
+use gear_core::dataplane::checkpoint::retention::{OUTPUT, QUARANTINE, STATE};
+use gear_core::dataplane::checkpoint::{Log, LogError};
 use gear_core::effect::{IoRequest, StoreReply, StoreRequest};
 use object_store::ObjectStore;
 
@@ -165,7 +165,7 @@ async fn delete(store: &dyn ObjectStore, names: Vec<String>) -> Result<(), Strin
 
 #[cfg(test)]
 mod tests {
-    use gear_core::checkpoint::record::{Fence, TaskKey};
+    use gear_core::dataplane::checkpoint::record::{Fence, TaskKey};
     use gear_core::effect::Effect;
     use gear_core::id::{AppTerm, Epoch, LogNumber};
     use gear_core::protocol::message::TaskSnapshot;

@@ -8,11 +8,11 @@ use gear_core::app::{AppMaster, AppPlan, AppProgress, Outcome};
 use gear_core::common::collect::CollectMap;
 use gear_core::common::dag::{Edge, Graph};
 use gear_core::common::limits::{SLOW_CALL, STANDSTILL};
+use gear_core::dataplane::task::Figures;
 use gear_core::effect::{Effect, Level, Notice, Place};
 use gear_core::id::{ProcessorId, TaskId};
 use gear_core::protocol::message::{Input, Message};
 use gear_core::protocol::metrics::{HeldBy, held_windows};
-use gear_core::task::Figures;
 use gear_core::time::{EventTime, Time};
 
 use super::dashboard::{Dashboard, Reporter};

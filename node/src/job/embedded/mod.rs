@@ -30,14 +30,14 @@ use gear_core::api::sink::SinkTarget;
 use gear_core::app::{
     AppPlan, Failure, Guarantee, NextRun, Outcome, Placement, SourceError, plan_job,
 };
-use gear_core::checkpoint::record::Identity;
+use gear_core::dataplane::checkpoint::record::Identity;
+use gear_core::dataplane::executor::{Executor, Program};
+use gear_core::dataplane::task::{QuarantinePolicy, TaskOptions};
 use gear_core::dsl::Job;
 use gear_core::effect::{Level, Place};
-use gear_core::executor::{Executor, Program};
 use gear_core::id::{ExecutorId, TaskId};
 use gear_core::protocol::message::Input;
 use gear_core::request::BlockingRanges;
-use gear_core::task::{QuarantinePolicy, TaskOptions};
 
 use crate::job::options::{BadRecord, GuaranteeOption, RuntimeOptions};
 use crate::job::report::progress::Progress;

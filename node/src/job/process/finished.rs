@@ -2,8 +2,8 @@
 
 use gear_connectors::driver::Registry;
 use gear_core::app::{EarlierRuns, RerunRefusal};
-use gear_core::checkpoint::Record;
-use gear_core::checkpoint::history::Records;
+use gear_core::dataplane::checkpoint::Record;
+use gear_core::dataplane::checkpoint::history::Records;
 use gear_core::dsl::Job;
 use gear_core::id::LogNumber;
 use gear_core::time::WallTime;
@@ -23,7 +23,7 @@ impl FinishedLog {
     pub(crate) async fn read(
         store: &dyn object_store::ObjectStore,
     ) -> Result<Option<Self>, String> {
-        use gear_core::checkpoint::record::object_name;
+        use gear_core::dataplane::checkpoint::record::object_name;
 
         use crate::runtime::commit_log;
 

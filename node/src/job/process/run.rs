@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use gear_connectors::driver::Registry;
-use gear_core::checkpoint::plan::AppPlan;
-use gear_core::checkpoint::record::{FOLDER, Identity};
+use gear_core::dataplane::checkpoint::plan::AppPlan;
+use gear_core::dataplane::checkpoint::record::{FOLDER, Identity};
+use gear_core::dataplane::executor::{PreparedState, Program};
 use gear_core::effect::StoreRequest;
-use gear_core::executor::{PreparedState, Program};
 use gear_core::host::process::Process;
 use gear_core::host::{
     AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults, PulseProcess, ReadAhead,

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use gear_connectors::schemes::{AnyFiles, capabilities};
 use gear_core::api::files::{FileInfo, FileTimes, Files};
+use gear_core::dataplane::executor::{Program, TurnWatch};
+use gear_core::dataplane::flow::chain::push::{self, Guard, Pause};
 use gear_core::effect::IoError;
-use gear_core::executor::{Program, TurnWatch};
-use gear_core::flow::chain::push::{self, Guard, Pause};
 use gear_core::id::{ProcessorId, TaskId};
 use gear_core::protocol::metrics::own::OwnMetrics;
 use gear_core::request::BlockingRanges;

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use gear_core::app::{AppProgress, Failure, MissingRecords, Outcome};
+use gear_core::dataplane::task::Figures;
 use gear_core::id::{Epoch, TaskId};
-use gear_core::task::Figures;
 
 use crate::job::options::{BadRecord, RuntimeOptions};
 use crate::runtime::quarantine::refused::RefusedRecords;

@@ -3,10 +3,10 @@
 use std::io::{IsTerminal as _, stdin};
 use std::time::{Duration, Instant};
 
+use gear_core::dataplane::task::Figures;
 use gear_core::dsl::Job;
 use gear_core::effect::Level;
 use gear_core::id::{Epoch, TaskId};
-use gear_core::task::Figures;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use crate::job::options::RuntimeOptions;

@@ -10,21 +10,21 @@ use gear_connectors::model::ModelDisk;
 use gear_connectors::stand_ins::{JobPanic, RefusedRecords, Replacing, SimulatedClock, StandIns};
 use gear_core::api::{self, Driver};
 use gear_core::app::{AppMaster, Outcome, Stage};
-use gear_core::checkpoint::record::{EpochRecord, Record};
 use gear_core::common::backoff::Backoff;
 use gear_core::common::limits::{
     EPOCH_INTERVAL_DEFAULT, QUESTION_BACKOFF_MAX, QUESTION_BACKOFF_MIN, SERVICE_SILENT_MAX_AT_END,
 };
+use gear_core::dataplane::checkpoint::record::{EpochRecord, Record};
+use gear_core::dataplane::executor::{Activity, Executor};
+use gear_core::dataplane::flow::chain::push::Quarantined;
+use gear_core::dataplane::flow::outputs::observer::observe_tasks;
+use gear_core::dataplane::stand_in::{ErasedType, Recording};
+use gear_core::dataplane::task::{Figures, World, decode_quarantine};
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::effect::{Effect, IoError, IoRequest, Level, Notice, Place, Question};
-use gear_core::executor::{Activity, Executor};
-use gear_core::flow::chain::push::Quarantined;
-use gear_core::flow::outputs::observer::observe_tasks;
 use gear_core::id::{Epoch, ExecutorId, ProcessorId, TaskId};
 use gear_core::protocol::message::Input;
 use gear_core::protocol::metrics::WAITING_RECORDS;
-use gear_core::stand_in::{ErasedType, Recording};
-use gear_core::task::{Figures, World, decode_quarantine};
 use gear_core::time::{Duration, EventTime, Time, WallTime};
 
 use super::store::{Store, StoreGuard};

@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
 use gear_core::api::{Files, Record};
 use gear_core::clock::{WatermarkGenerator, Watermarks};
+use gear_core::dataplane::flow::chain::push::Meta;
+use gear_core::dataplane::stand_in::EncodedRecord;
 use gear_core::dsl::SourceStandIn;
 use gear_core::effect::IoError;
-use gear_core::flow::chain::push::Meta;
 use gear_core::protocol::message::Partition;
-use gear_core::stand_in::EncodedRecord;
 use gear_core::time::{Duration, EventTime};
 
 /// The only partition of an input.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use gear_core::api::Key;
 use gear_core::api::state::State;
-use gear_core::checkpoint::record::{EpochRecord, Record, TaskKey};
-use gear_core::lookup::{EntryLengths, Lookup, LookupStep};
+use gear_core::dataplane::checkpoint::record::{EpochRecord, Record, TaskKey};
+use gear_core::dataplane::lookup::{EntryLengths, Lookup, LookupStep};
 
 use super::state::check_section;
 use crate::job::options::Result;

@@ -55,13 +55,13 @@ mod visible;
 #[doc(inline)]
 pub use gear_connectors::model::ModelDisk;
 #[doc(inline)]
-pub use gear_core::flow::chain::push::{QuarantineCause, Quarantined};
+pub use gear_core::dataplane::flow::chain::push::{QuarantineCause, Quarantined};
+#[doc(inline)]
+pub use gear_core::dataplane::stand_in::Recording;
 #[doc(inline)]
 pub use gear_core::protocol::metrics::own::{Buckets, Series, SeriesValue};
 #[doc(inline)]
 pub use gear_core::request::{Level, Notice};
-#[doc(inline)]
-pub use gear_core::stand_in::Recording;
 pub use harness::{Harness, Setup};
 pub use input::{Input, InputReader, InputSource, input};
 pub use metrics::Metrics;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::{Owned, Record};
-use gear_core::flow::chain::push::Meta;
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::protocol::message::Pending;
 use gear_core::time::EventTime;

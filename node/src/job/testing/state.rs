@@ -5,10 +5,10 @@ pub use gear_core::api::process::Timer;
 use gear_core::api::record::{Malformed, Owned};
 use gear_core::api::state::State;
 use gear_core::api::{Key, Record, Ref};
+use gear_core::dataplane::flow::state::lsm::is_lsm;
+use gear_core::dataplane::flow::state::{SnapshotReader, Table};
+use gear_core::dataplane::lookup::Stored;
 use gear_core::dsl::ModelOp;
-use gear_core::flow::state::lsm::is_lsm;
-use gear_core::flow::state::{SnapshotReader, Table};
-use gear_core::lookup::Stored;
 use gear_core::time::{EventTime, WallTime};
 
 use super::{Harness, large_state};

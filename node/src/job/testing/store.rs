@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use gear_core::dataplane::flow::chain::push::Guard;
 use gear_core::effect::{StoreReply, StoreRequest};
-use gear_core::flow::chain::push::Guard;
 use gear_core::id::TaskId;
 use gear_core::protocol::metrics::own::OwnMetrics;
 use gear_core::request::{BlockingRanges, Ranges};

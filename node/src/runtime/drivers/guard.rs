@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, Once, PoisonError};
 
 use gear_connectors::formats::refusal::is_refusal;
 use gear_connectors::stand_ins::note_panic;
+use gear_core::dataplane::flow::chain::push::{Guard, Pause};
 use gear_core::effect::Level;
-use gear_core::flow::chain::push::{Guard, Pause};
 use gear_core::id::TaskId;
 use gear_core::protocol::metrics::own::OwnMetrics;
 use gear_core::request::BlockingRanges;

@@ -13,8 +13,8 @@ use std::task::Poll;
 
 use gear_connectors::services::Answer;
 use gear_connectors::stand_ins::JobPanic;
+use gear_core::dataplane::flow::chain::push::guarded;
 use gear_core::effect::{Answering, IoError, Question};
-use gear_core::flow::chain::push::guarded;
 use gear_core::id::TaskId;
 use gear_core::request::{BlockingCall, KeptConnection};
 use tokio::runtime::Builder;

@@ -1,7 +1,7 @@
 //! A refused record as people read it.
 
 use gear_core::api::{Record as _, Ref};
-use gear_core::flow::chain::push::Quarantined;
+use gear_core::dataplane::flow::chain::push::Quarantined;
 
 use super::layout;
 

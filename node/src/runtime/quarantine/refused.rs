@@ -6,10 +6,10 @@ use gear_connectors::files;
 use gear_core::api::source::{Advance, Partition, Source as _, SourceContext};
 use gear_core::api::{DeadLetter, Files, SourceConnector as _};
 use gear_core::common::escape::one_line;
-use gear_core::flow::chain::push::Quarantined;
-use gear_core::flow::outputs::dead_letters::DeadLetters;
-use gear_core::flow::outputs::layouts::Layouts;
-use gear_core::task::QuarantineGroup;
+use gear_core::dataplane::flow::chain::push::Quarantined;
+use gear_core::dataplane::flow::outputs::dead_letters::DeadLetters;
+use gear_core::dataplane::flow::outputs::layouts::Layouts;
+use gear_core::dataplane::task::QuarantineGroup;
 use gear_core::time::{Time, WallTime};
 
 use crate::runtime::quarantine::Content;

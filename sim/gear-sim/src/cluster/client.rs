@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::executor::Activity;
+use gear_core::dataplane::executor::Activity;
+use gear_core::dataplane::task;
 use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::id::{AppId, ConnectionId, NodeId, RequestId};
 use gear_core::protocol::control::{Address, AppSpec, ClientRequest, ControlMessage, Peer, Reply};
 use gear_core::protocol::link::handshake::{ConnectionPurpose, Hello, VERSIONS};
 use gear_core::protocol::wire::stream::{encode_entry, kind};
 use gear_core::protocol::wire::{Decoder, WireEntry, decode_message, message_kind};
-use gear_core::task;
 use gear_core::time::{Duration, Time};
 
 use super::subject::{Answer, ClientStart, LaterWish, Look, Subject};

@@ -2,8 +2,8 @@
 //! once more. The new app writes to a place of its own if the other one runs on. If that one has
 //! stopped or was killed, the new app resumes in the same place.
 
-use gear_core::checkpoint::savepoint::SavepointError;
-use gear_core::checkpoint::savepoint::of_ended_app::LastEpoch;
+use gear_core::dataplane::checkpoint::savepoint::SavepointError;
+use gear_core::dataplane::checkpoint::savepoint::of_ended_app::LastEpoch;
 use gear_core::effect::{Effect, StoreRequest};
 use gear_core::id::{AppId, Epoch};
 use gear_core::protocol::control::{AppOutcome, AppSpec};
@@ -112,8 +112,8 @@ fn keep_last(store: &mut Store) -> Result<Epoch, SavepointError> {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::checkpoint::record::object_name;
-    use gear_core::checkpoint::{EpochRecord, Record};
+    use gear_core::dataplane::checkpoint::record::object_name;
+    use gear_core::dataplane::checkpoint::{EpochRecord, Record};
     use gear_core::id::{AppTerm, LogNumber};
 
     use super::*;

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use gear_connectors::stand_ins::SimulatedClock;
 use gear_core::api::Files;
 use gear_core::api::files::NoFiles;
+use gear_core::dataplane::executor::Activity;
+use gear_core::dataplane::flow::chain::push::Guard;
+use gear_core::dataplane::task;
 use gear_core::effect::{Level, Notice};
-use gear_core::executor::Activity;
-use gear_core::flow::chain::push::Guard;
 use gear_core::host::process::{ProcessEffect, ProcessInput};
 use gear_core::id::ConnectionId;
 use gear_core::protocol::control::{Address, LaunchOrder, ProcessId, Reason};
-use gear_core::task;
 use gear_core::time::{Duration, Time};
 
 use super::conn::Side;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use gear_core::api::Files;
 use gear_core::app::{AppPlan, Guarantee, Placement, plan_job};
-use gear_core::checkpoint::Identity;
+use gear_core::dataplane::checkpoint::Identity;
+use gear_core::dataplane::executor::Program;
+use gear_core::dataplane::task::{QuarantinePolicy, TaskOptions};
 use gear_core::dsl::Job;
-use gear_core::executor::Program;
 use gear_core::id::ProcessorId;
 use gear_core::protocol::control::{AppSpec, LaunchOrder, Resources};
-use gear_core::task::{QuarantinePolicy, TaskOptions};
 use gear_core::time::Duration;
 
 use super::subject::Work;

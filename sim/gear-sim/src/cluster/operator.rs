@@ -10,11 +10,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::app::QuarantineResult;
-use gear_core::checkpoint::savepoint::FOLDER;
+use gear_core::dataplane::checkpoint::savepoint::FOLDER;
+use gear_core::dataplane::task::QuarantineGroup;
 use gear_core::host::process::{Answer, Command, ProcessInput};
 use gear_core::id::{AppId, Epoch, NodeId, RequestId};
 use gear_core::protocol::control::{AppSpec, ClientRequest, Reply, Role};
-use gear_core::task::QuarantineGroup;
 use gear_core::time::Duration;
 
 use super::fault::{Doom, FaultKind};

@@ -1,7 +1,7 @@
 //! The pauses of production's sources. In them, barriers come between what a source has fetched and
 //! what it gives.
 
-use gear_core::executor::Activity;
+use gear_core::dataplane::executor::Activity;
 use gear_core::time::Time;
 
 use super::world::World;

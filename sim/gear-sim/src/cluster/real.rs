@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use gear_core::app::Stage;
-use gear_core::executor::{PreparedState, Program};
+use gear_core::dataplane::executor::{PreparedState, Program};
 use gear_core::host::{
     AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, Faults, NodeConfig, NodeProcess,
     ReadAhead,

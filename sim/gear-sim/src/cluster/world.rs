@@ -4,8 +4,8 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
 
+use gear_core::dataplane::flow::state::lsm::is_sst_file;
 use gear_core::effect::{IoRequest, StoreRequest};
-use gear_core::flow::state::lsm::is_sst_file;
 use gear_core::host::process::{ProcessEffect, ProcessInput};
 use gear_core::id::{AppId, TaskId, Token};
 use gear_core::protocol::control::{Address, Reason};

@@ -6,7 +6,7 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Once};
 
 use gear_connectors::stand_ins::{JobPanic, note_panic};
-use gear_core::flow::chain::push::Guard;
+use gear_core::dataplane::flow::chain::push::Guard;
 use gear_core::request::BlockingRanges;
 
 thread_local! {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::flow::operators::join::interval::JoinKind;
+use gear_core::dataplane::flow::operators::join::interval::JoinKind;
 use gear_core::time::{Duration, EventTime};
 
 use super::{Key, LAST, Record};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::flow::operators::join::interval::{JoinKind, Partners};
+use gear_core::dataplane::flow::operators::join::interval::{JoinKind, Partners};
 use gear_core::time::{Duration, EventTime};
 
 use super::{Key, LAST, Record, starts};
@@ -139,8 +139,8 @@ pub(super) fn join(
 
 #[cfg(test)]
 mod tests {
-    use gear_core::flow::chain::push::{QuarantineCause, Quarantined};
-    use gear_core::flow::operators::window::Windows;
+    use gear_core::dataplane::flow::chain::push::{QuarantineCause, Quarantined};
+    use gear_core::dataplane::flow::operators::window::Windows;
 
     use super::*;
     use crate::workload::{encode, late};

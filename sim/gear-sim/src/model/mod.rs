@@ -10,9 +10,9 @@ mod windows;
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::api::{DeadLetter, Record as _, Ref};
+use gear_core::dataplane::flow::operators::join::interval::Partners;
+use gear_core::dataplane::flow::operators::window::Spans;
 use gear_core::dsl::{Content, Model, ModelAggregate, ModelNode, ModelOp, ModelScan};
-use gear_core::flow::operators::join::interval::Partners;
-use gear_core::flow::operators::window::Spans;
 use gear_core::time::EventTime;
 
 use crate::direct::catch;

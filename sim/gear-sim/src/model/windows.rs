@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use gear_core::api::{Firing, Record as _};
+use gear_core::dataplane::flow::operators::window::Spans;
+use gear_core::dataplane::flow::operators::window::gaps::Bounds;
 use gear_core::dsl::ModelAggregate;
-use gear_core::flow::operators::window::Spans;
-use gear_core::flow::operators::window::gaps::Bounds;
 use gear_core::time::EventTime;
 
 use super::{Record, added};
@@ -83,7 +83,7 @@ pub(super) fn sessions(
 mod tests {
     use std::sync::Arc;
 
-    use gear_core::flow::operators::window::Windows;
+    use gear_core::dataplane::flow::operators::window::Windows;
     use gear_core::time::Duration;
 
     use super::*;

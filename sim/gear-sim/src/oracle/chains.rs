@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::checkpoint::TaskKey;
-use gear_core::flow::state::lsm::is_sst_file;
+use gear_core::dataplane::checkpoint::TaskKey;
+use gear_core::dataplane::flow::state::lsm::is_sst_file;
 use gear_core::id::Epoch;
 use gear_core::protocol::message::ObjectRef;
 

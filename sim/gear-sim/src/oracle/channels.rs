@@ -75,7 +75,7 @@ impl Channels {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::flow::batch::Batch;
+    use gear_core::dataplane::flow::batch::Batch;
 
     use super::*;
 

@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::checkpoint::record::{FOLDER, number_of};
-use gear_core::checkpoint::retention::QUARANTINE;
-use gear_core::checkpoint::{EpochRecord, QuarantineIndex, Record};
+use gear_core::dataplane::checkpoint::record::{FOLDER, number_of};
+use gear_core::dataplane::checkpoint::retention::QUARANTINE;
+use gear_core::dataplane::checkpoint::{EpochRecord, QuarantineIndex, Record};
+use gear_core::dataplane::flow::chain::push::Quarantined;
+use gear_core::dataplane::flow::logic::source::{as_given, claim_of, is_in_any_order};
+use gear_core::dataplane::task::decode_quarantine;
 use gear_core::effect::{StoreReply, StoreRequest};
-use gear_core::flow::chain::push::Quarantined;
-use gear_core::flow::logic::source::{as_given, claim_of, is_in_any_order};
 use gear_core::id::{AppTerm, Epoch, LogNumber};
 use gear_core::protocol::message::{ObjectRef, Partition};
-use gear_core::task::decode_quarantine;
 
 use super::at_most_once::Claims;
 use super::attempts::Attempts;
@@ -469,10 +469,10 @@ fn described(bytes: &[u8]) -> (u64, u32) {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::checkpoint::record::{ClosedRecord, object_name};
-    use gear_core::checkpoint::{Identity, TaskKey};
+    use gear_core::dataplane::checkpoint::record::{ClosedRecord, object_name};
+    use gear_core::dataplane::checkpoint::{Identity, TaskKey};
+    use gear_core::dataplane::task::{QuarantineGroup, encode_quarantine};
     use gear_core::protocol::message::TaskSnapshot;
-    use gear_core::task::{QuarantineGroup, encode_quarantine};
 
     use super::*;
 

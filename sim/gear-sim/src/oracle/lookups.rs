@@ -1,10 +1,10 @@
 //! State that is read from outside is that of a committed epoch.
 
 use gear_core::api::{Record as _, Ref};
-use gear_core::checkpoint::history::Records;
-use gear_core::checkpoint::record::{FOLDER, Record, number_of};
+use gear_core::dataplane::checkpoint::history::Records;
+use gear_core::dataplane::checkpoint::record::{FOLDER, Record, number_of};
+use gear_core::dataplane::lookup::{EntryLengths, Lookup, LookupError, LookupStep};
 use gear_core::id::Epoch;
-use gear_core::lookup::{EntryLengths, Lookup, LookupError, LookupStep};
 
 use crate::direct::Store;
 use crate::seeded::Seeded;

@@ -283,7 +283,7 @@ struct Count {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::flow::operators::window::Windows;
+    use gear_core::dataplane::flow::operators::window::Windows;
     use gear_core::time::{Duration, EventTime};
 
     use super::*;

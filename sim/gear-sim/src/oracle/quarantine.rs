@@ -1,9 +1,9 @@
 //! The quarantine holds exactly the records that fail, each once, except those that an operator has
 //! deleted.
 
-use gear_core::flow::chain::push::Quarantined;
+use gear_core::dataplane::flow::chain::push::Quarantined;
+use gear_core::dataplane::task::QuarantineGroup;
 use gear_core::protocol::message::ReplayCounts;
-use gear_core::task::QuarantineGroup;
 
 use super::{counted, once};
 

@@ -1,6 +1,6 @@
 //! What a job has committed, output and quarantine, compared with the model.
 
-use gear_core::flow::chain::push::Quarantined;
+use gear_core::dataplane::flow::chain::push::Quarantined;
 
 use super::{output, quarantine};
 use crate::model::{self, Expected, Workload};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::checkpoint::savepoint::FOLDER;
-use gear_core::checkpoint::{EpochRecord, Record};
-use gear_core::flow::logic::source::as_given;
+use gear_core::dataplane::checkpoint::savepoint::FOLDER;
+use gear_core::dataplane::checkpoint::{EpochRecord, Record};
+use gear_core::dataplane::flow::logic::source::as_given;
 use gear_core::id::Epoch;
 
 use crate::direct::Store;
@@ -60,7 +60,7 @@ pub fn judge(name: &str, epoch: Epoch, store: &Store) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use gear_core::checkpoint::TaskKey;
+    use gear_core::dataplane::checkpoint::TaskKey;
     use gear_core::effect::StoreRequest;
     use gear_core::protocol::message::{Partition, TaskSnapshot};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use gear_core::checkpoint::EpochRecord;
-use gear_core::checkpoint::retention::is_sst_file;
+use gear_core::dataplane::checkpoint::EpochRecord;
+use gear_core::dataplane::checkpoint::retention::is_sst_file;
 
 /// Judges an epoch of a job in which no operator holds a watermark back. No task that runs may be
 /// behind all sources, unless the barrier may have overtaken the timers of an LSM tree.

@@ -3,11 +3,11 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use gear_core::executor::Activity;
+use gear_core::dataplane::executor::Activity;
+use gear_core::dataplane::task::World;
 use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::id::{ConnectionId, NodeId};
 use gear_core::protocol::control::Address;
-use gear_core::task::World;
 use gear_core::time::{Duration, Time, millis};
 
 use super::backend::Hosts;

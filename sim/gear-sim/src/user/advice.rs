@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use gear_core::dataplane::flow::operators::window::gaps::Bounds;
 use gear_core::dsl::{Job, ModelOp};
-use gear_core::flow::operators::window::gaps::Bounds;
 
 use super::work::UserWork;
 

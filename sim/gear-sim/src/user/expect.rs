@@ -6,9 +6,9 @@ use std::path::Path;
 use gear_connectors::model::ModelDisk;
 use gear_connectors::stand_ins::output_lines;
 use gear_core::common::escape::one_line;
+use gear_core::dataplane::task::decode_quarantine;
 use gear_core::dsl::{Content, Job};
 use gear_core::id::TaskId;
-use gear_core::task::decode_quarantine;
 
 use super::floats::snap;
 use super::purity::Digests;

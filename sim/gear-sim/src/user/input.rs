@@ -6,7 +6,7 @@ use std::sync::Arc;
 use gear_connectors::model::ModelDisk;
 use gear_connectors::stand_ins::StandIns;
 use gear_core::common::escape::one_line;
-use gear_core::stand_in::ErasedType;
+use gear_core::dataplane::stand_in::ErasedType;
 
 /// How many smaller inputs are tried, and how many in a row may pass.
 const INPUTS_MAX: usize = 150;

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use gear_connectors::stand_ins::RefusedRecords;
 use gear_core::api::process::Timer;
+use gear_core::dataplane::flow::outputs::observer::{self, Observation, Observer, observe_tasks};
 use gear_core::dsl::Job;
-use gear_core::flow::outputs::observer::{self, Observation, Observer, observe_tasks};
 use gear_core::id::Epoch;
 use gear_core::time::Time;
 

@@ -9,7 +9,7 @@ use gear_connectors::model::ModelDisk;
 use gear_connectors::stand_ins::output_records;
 use gear_core::api::Owned;
 use gear_core::common::escape::one_line;
-use gear_core::stand_in::{ErasedType, Recording};
+use gear_core::dataplane::stand_in::{ErasedType, Recording};
 
 use super::Cluster;
 

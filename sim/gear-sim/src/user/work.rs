@@ -11,9 +11,9 @@ use gear_core::app::Guarantee;
 use gear_core::capture::Capture;
 use gear_core::common::dag::Partitioner;
 use gear_core::common::escape::one_line;
+use gear_core::dataplane::stand_in::ErasedType;
 use gear_core::dsl::{App, Job, ModelOp, Settings, SinkInfo};
 use gear_core::protocol::control::{AppSpec, LaunchOrder};
-use gear_core::stand_in::ErasedType;
 use gear_core::time::{Duration, Time, WallTime};
 
 use super::expect::{

@@ -4,8 +4,8 @@ use gear_core::api::Files;
 use gear_core::api::source::{
     Advance, Probed, ReadOrder, Samples, Source, SourceConnector, SourceContext, TimeOrder,
 };
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::IoError;
-use gear_core::flow::chain::push::Meta;
 use gear_core::protocol::message::Partition;
 use gear_core::time::EventTime;
 

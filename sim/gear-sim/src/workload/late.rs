@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use gear_core::api::{Process, ProcessContext, States};
-use gear_core::flow::chain::push::{QuarantineCause, Quarantined};
+use gear_core::dataplane::flow::chain::push::{QuarantineCause, Quarantined};
 use gear_core::time::EventTime;
 
 use super::stamps::stamped;

@@ -7,8 +7,8 @@
 
 use gear_core::api::Record;
 use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::IoRequest;
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::protocol::message::Pending;
 

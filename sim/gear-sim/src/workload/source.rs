@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use gear_core::api::Files;
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::IoError;
-use gear_core::flow::chain::push::Meta;
 use gear_core::protocol::message::Partition;
 use gear_core::time::{Duration, EventTime, Time};
 

@@ -3,7 +3,7 @@
 
 use gear_core::api::record::type_name;
 use gear_core::api::{Owned, Record};
-use gear_core::flow::chain::push::Quarantined;
+use gear_core::dataplane::flow::chain::push::Quarantined;
 
 /// A state that adds up numbers.
 pub trait Sum: Owned + Sync + Default {

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use gear_core::executor::Activity;
+use gear_core::dataplane::executor::Activity;
+use gear_core::dataplane::task::World;
 use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::host::{AppProcess, NoFaults};
 use gear_core::id::{AppTerm, ConnectionId, ExecutorId, MasterTerm, NodeId};
@@ -13,7 +14,6 @@ use gear_core::protocol::link::handshake::{Hello, Welcome};
 use gear_core::protocol::wire::decode_message;
 use gear_core::protocol::wire::message::message_kind;
 use gear_core::protocol::wire::stream::{Decoder, WireEntry, encode_entry, kind};
-use gear_core::task::World;
 use gear_core::time::Time;
 
 /// The node id of the scripted masters.

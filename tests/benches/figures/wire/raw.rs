@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use gear_core::api::Ref;
 use gear_core::api::sink::{Sink, SinkConnector, SinkContext, SinkTask};
-use gear_core::flow::chain::push::Meta;
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::id::Epoch;
 use gear_core::protocol::message::Pending;
 

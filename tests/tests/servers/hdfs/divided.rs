@@ -3,7 +3,7 @@
 use gear_connectors::files::{FoldersWriter, WRITE_BYTES};
 use gear_connectors::hdfs::{HdfsPerformer, sink};
 use gear_core::api::sink::{IoQueue, Sink as _, SinkConnector as _, SinkContext, SinkTask};
-use gear_core::flow::chain::push::Meta;
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
 use gear_core::protocol::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};

@@ -214,7 +214,7 @@ const PLACES: &[&str] = &["Cursor", "EntryId", "PaneTables", "Table", "WindowId"
 #[test]
 fn operators_know_no_places_in_memory() {
     let mut files = gear_tidy::repository_files();
-    files.retain(|file| file.starts_with("core/src/flow/operators"));
+    files.retain(|file| file.starts_with("core/src/dataplane/flow/operators"));
     assert!(!files.is_empty(), "the operators have moved");
     for file in files {
         let text = fs::read_to_string(gear_tidy::root().join(&file)).expect("it is a text");

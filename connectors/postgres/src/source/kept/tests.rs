@@ -6,7 +6,7 @@ use std::task::Poll;
 use gear_connectors::kit::{self, Failure, KitReader, Output, Reader};
 use gear_core::api::files::NoFiles;
 use gear_core::api::source::{Advance, Partition, Source, SourceConnector, SourceContext};
-use gear_core::flow::state::SourceState;
+use gear_core::dataplane::flow::state::SourceState;
 use gear_core::time::{EventTime, Time, WallTime};
 use proptest::prelude::*;
 

@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use gear_core::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTask};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::{IoErrorKind, IoRequest};
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
 use gear_core::protocol::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};

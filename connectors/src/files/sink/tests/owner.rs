@@ -2,8 +2,8 @@
 
 use gear_core::api::sink::{IoQueue, Sink, SinkConnector, SinkContext, SinkTask};
 use gear_core::api::{FileInfo, Files};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::IoError;
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
 use gear_core::protocol::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};

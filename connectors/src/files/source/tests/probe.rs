@@ -2,8 +2,8 @@
 
 use gear_core::api::source::{Probed, Samples, Source as _, SourceConnector as _, TimeOrder};
 use gear_core::api::{FileInfo, Files, Ref};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::IoError;
-use gear_core::flow::chain::push::Meta;
 
 use super::reading::{ComesAndGoes, cx, new, read, saved, text};
 use crate::files::follow::tests::rotation::{LOG, Rotation, lines, more, start};

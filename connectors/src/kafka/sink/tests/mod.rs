@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, VecDeque};
 use gear_core::api::sink::{
     Answered, IoQueue, ObjectRequest, Sink, SinkConnector, SinkContext, SinkTask,
 };
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch, Token};
 use gear_core::protocol::message::{ObjectRef, Pending};
 use gear_core::time::{EventTime, Time, WallTime};

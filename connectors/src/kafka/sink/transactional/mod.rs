@@ -32,8 +32,8 @@ use std::time::Duration;
 
 use gear_core::api::Record;
 use gear_core::api::sink::{Answered, Request, SinkContext, SinkTask, Waiting};
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::{Blob, IoError};
-use gear_core::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch, Token};
 use gear_core::protocol::message::{ObjectRef, Pending};
 use gear_core::time::Time;

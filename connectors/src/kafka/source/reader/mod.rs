@@ -15,7 +15,7 @@ use std::sync::Arc;
 use gear_core::api::Record;
 use gear_core::api::source::{Advance, ConnectorFigure, ReadOrder, Source, SourceContext};
 use gear_core::common::backoff::Backoff;
-use gear_core::flow::chain::push::Meta;
+use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::protocol::message::Partition;
 use gear_core::time::{Duration, EventTime, Time};
 

@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime};
 use axum::Json;
 use axum::extract::{Path, State};
 use futures_util::TryStreamExt as _;
-use gear_core::checkpoint::history::History;
-use gear_core::checkpoint::record::FOLDER as LOG;
+use gear_core::dataplane::checkpoint::history::History;
+use gear_core::dataplane::checkpoint::record::FOLDER as LOG;
 use gear_core::id::Epoch;
 use gear_core::protocol::control::{AppSpec, AppStatus};
 use object_store::{ObjectMeta, ObjectStore as _};
@@ -271,7 +271,7 @@ mod tests {
 
     #[tokio::test]
     async fn quarantined_records_are_deleted_only_if_the_user_says_so() {
-        use gear_core::checkpoint::{EpochRecord, Record};
+        use gear_core::dataplane::checkpoint::{EpochRecord, Record};
         let double = Arc::new(Double::new(1));
         let api = api(&double, Access::everybody(), None);
         let object = "quarantine/in/t1-a1-e0000000007";
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn output_waits_until_the_app_has_stopped_with_its_epoch() {
-        use gear_core::checkpoint::record::{EpochRecord, TaskKey};
+        use gear_core::dataplane::checkpoint::record::{EpochRecord, TaskKey};
         let task = TaskKey { uid: "out".into(), index: 0, parallelism: 1 };
         let sink =
             gear_core::protocol::message::TaskSnapshot { pending: vec![1], ..Default::default() };

@@ -49,7 +49,7 @@ pub(crate) fn folder(state: &str, name: &str) -> String {
 
 /// Checks the name of a savepoint.
 pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
-    let checked = gear_core::checkpoint::savepoint::check_name(name);
+    let checked = gear_core::dataplane::checkpoint::savepoint::check_name(name);
     checked.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))
 }
 

@@ -347,7 +347,7 @@ fn spec(
 
 #[cfg(test)]
 mod tests {
-    use gear_core::checkpoint::{EpochRecord, Record};
+    use gear_core::dataplane::checkpoint::{EpochRecord, Record};
     use gear_core::id::{AppId, Epoch, Incarnation, MasterTerm, NodeId};
     use gear_core::protocol::control::Address;
 

@@ -200,8 +200,8 @@ mod tests {
     use std::sync::Arc;
 
     use gear_core::api::sink::ObjectRef;
-    use gear_core::checkpoint::record::TaskKey;
-    use gear_core::checkpoint::{EpochRecord, Record};
+    use gear_core::dataplane::checkpoint::record::TaskKey;
+    use gear_core::dataplane::checkpoint::{EpochRecord, Record};
     use gear_core::protocol::control::Reply;
 
     use gear_core::host::process::Answer;

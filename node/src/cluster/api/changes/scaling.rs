@@ -74,7 +74,7 @@ mod tests {
 
     use axum::extract::{Path, State};
     use gear_core::app::changed_version;
-    use gear_core::checkpoint::record::{EpochRecord, Record, TaskKey};
+    use gear_core::dataplane::checkpoint::record::{EpochRecord, Record, TaskKey};
     use gear_core::id::{AppId, Epoch};
     use gear_core::protocol::control::{AppOutcome, ClientRequest};
     use gear_core::protocol::message::TaskSnapshot;

@@ -7,8 +7,9 @@ use std::time::SystemTime;
 
 use async_trait::async_trait;
 use gear_core::app::QuarantineResult;
-use gear_core::checkpoint::{EpochRecord, Record};
 use gear_core::common::dag::{Graph, Kind, Processor};
+use gear_core::dataplane::checkpoint::{EpochRecord, Record};
+use gear_core::dataplane::task::ReplayCounts;
 use gear_core::host::process::{Answer, Command};
 use gear_core::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId,
@@ -18,7 +19,6 @@ use gear_core::protocol::control::{
     ProcessId, ProcessState, Reason, Reply, Resources, Role, WorkerStatus,
 };
 use gear_core::protocol::link::handshake::VERSIONS;
-use gear_core::task::ReplayCounts;
 use tempfile::TempDir;
 
 use crate::cluster::api::{

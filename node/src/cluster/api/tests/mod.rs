@@ -18,7 +18,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use futures_util::StreamExt as _;
-use gear_core::checkpoint::record::{Fence, Identity, Record};
+use gear_core::dataplane::checkpoint::record::{Fence, Identity, Record};
 use gear_core::host::process::Answer;
 use gear_core::id::{AppId, AppTerm, Epoch, NodeId};
 use gear_core::protocol::control::{AppOutcome, ClientRequest as AskOperator, DesiredState, Reply};

@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use gear_core::checkpoint::QuarantineIndex;
-use gear_core::checkpoint::record::{EpochRecord, Record, TaskKey, object_name};
-use gear_core::flow::chain::push::Quarantined;
+use gear_core::dataplane::checkpoint::QuarantineIndex;
+use gear_core::dataplane::checkpoint::record::{EpochRecord, Record, TaskKey, object_name};
+use gear_core::dataplane::flow::chain::push::Quarantined;
+use gear_core::dataplane::task::encode_quarantine;
 use gear_core::id::{AppId, AppTerm, Epoch, LogNumber, NodeId};
 use gear_core::protocol::control::{AppOutcome, AppStatus};
 use gear_core::protocol::message::{ObjectRef, TaskSnapshot};
-use gear_core::task::encode_quarantine;
 use gear_core::time::EventTime;
 use serde_json::{Value, json};
 

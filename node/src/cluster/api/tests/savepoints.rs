@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use axum::http::StatusCode;
-use gear_core::checkpoint::{EpochRecord, Record};
 use gear_core::common::limits::TERMS_PER_APP;
+use gear_core::dataplane::checkpoint::{EpochRecord, Record};
 use gear_core::id::{AppId, AppTerm, Epoch};
 use serde_json::json;
 

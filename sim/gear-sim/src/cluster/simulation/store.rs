@@ -1,6 +1,6 @@
 //! The checkpoint store of each app, and its faults.
 
-use gear_core::checkpoint::record::{FOLDER, Record};
+use gear_core::dataplane::checkpoint::record::{FOLDER, Record};
 use gear_core::effect::{StoreReply, StoreRequest};
 use gear_core::id::AppId;
 

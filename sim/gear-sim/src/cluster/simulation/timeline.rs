@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_core::checkpoint::record::{AttemptRecord, EpochRecord, Record};
 use gear_core::common::escape::one_line;
+use gear_core::dataplane::checkpoint::record::{AttemptRecord, EpochRecord, Record};
 use gear_core::id::{AppId, Epoch};
 use gear_core::time::Time;
 

@@ -9,10 +9,10 @@ mod windows;
 
 use gear_core::api::{DeadLetter, Firing};
 use gear_core::clock::Watermarks;
+use gear_core::dataplane::flow::operators::window::Window;
 use gear_core::dsl::{
     App, Days, FromInput, Job, Records, Session, Settings, Sliding, Stream, Tumbling,
 };
-use gear_core::flow::operators::window::Window;
 use gear_core::time::Duration;
 
 use super::alarms::Alarms;

@@ -1,7 +1,7 @@
 //! Windows that keep more than a count.
 
+use gear_core::dataplane::flow::operators::window::Window;
 use gear_core::dsl::{Sliding, Tumbling};
-use gear_core::flow::operators::window::Window;
 
 use super::{Builder, Plain};
 use crate::random::mix;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
 use futures_util::TryStreamExt as _;
-use gear_core::checkpoint::retention::{STATE, is_sst_file};
+use gear_core::dataplane::checkpoint::retention::{STATE, is_sst_file};
 use gear_core::effect::{Blob, Level, StoreReply};
 use gear_core::request::{ObjectRanges, Ranges};
 use object_store::ObjectStore;

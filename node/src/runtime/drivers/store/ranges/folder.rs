@@ -11,7 +11,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use gear_core::checkpoint::retention::STATE;
+use gear_core::dataplane::checkpoint::retention::STATE;
 use gear_core::request::ObjectRanges;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -13,7 +13,7 @@ mod tests;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use gear_core::checkpoint::retention::is_sst_file;
+use gear_core::dataplane::checkpoint::retention::is_sst_file;
 use gear_core::effect::{StoreReply, StoreRequest};
 use gear_core::request::{ObjectRanges, Ranges};
 use object_store::ObjectStore;
