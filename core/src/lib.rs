@@ -22,28 +22,18 @@ extern crate self as gear_core;
 pub mod api;
 #[doc(hidden)]
 pub mod app;
-#[doc(hidden)]
-pub mod capture;
-#[doc(hidden)]
-pub mod change;
 pub mod clock;
 #[doc(hidden)]
-pub mod common;
+pub mod cluster;
 #[doc(hidden)]
-pub mod crdt;
+pub mod common;
 #[doc(hidden)]
 pub mod dataplane;
 pub mod dsl;
 #[doc(hidden)]
-pub mod host;
-#[doc(hidden)]
-pub mod master;
-#[doc(hidden)]
 pub mod protocol;
 pub mod scheduler;
 pub mod time;
-#[doc(hidden)]
-pub mod worker;
 
 // The manual shows these paths.
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use gear_core::api::files::NoFiles;
-use gear_core::capture::Capture;
+use gear_core::app::capture::Capture;
 use gear_core::dsl::SourceAdmin as _;
 use gear_core::dataplane::stand_in::Playback;
 

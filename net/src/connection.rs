@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 use std::time::Duration;
 
-use gear_core::host::process::ProcessInput;
+use gear_core::cluster::host::process::ProcessInput;
 use gear_core::id::ConnectionId;
 use gear_core::protocol::wire::follower::Follower;
 use tokio::sync::Notify;

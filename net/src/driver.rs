@@ -8,9 +8,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use gear_core::api::Files;
+use gear_core::cluster::host::process::{DiskReply, DiskRequest, ProcessInput};
 use gear_core::dataplane::flow::chain::push::Guard;
 use gear_core::effect::{IoError, IoRequest, Notice, StoreReply, StoreRequest};
-use gear_core::host::process::{DiskReply, DiskRequest, ProcessInput};
 use gear_core::id::TaskId;
 use gear_core::protocol::control::{Address, LaunchOrder, ProcessId, Reason};
 use gear_core::protocol::wire::frame::OutgoingFrame;

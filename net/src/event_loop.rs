@@ -7,11 +7,13 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use gear_core::cluster::host::process::{
+    ACCEPTED, DiskRequest, Process, ProcessEffect, ProcessInput,
+};
 use gear_core::common::limits::{BATCH_BYTES, RECORD_BYTES_MAX};
 use gear_core::dataplane::executor::Activity;
 use gear_core::dataplane::task::World;
 use gear_core::effect::{IoRequest, Level, Notice};
-use gear_core::host::process::{ACCEPTED, DiskRequest, Process, ProcessEffect, ProcessInput};
 use gear_core::id::{ConnectionId, TaskId, Token};
 use gear_core::protocol::control::{Address, Reason};
 use gear_core::time::Time;

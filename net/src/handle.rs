@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use gear_core::host::process::{Answer, Command, ProcessInput};
+use gear_core::cluster::host::process::{Answer, Command, ProcessInput};
 use gear_core::id::NodeId;
 use gear_core::protocol::control::Address;
 use tokio::sync::mpsc::{Receiver, Sender, channel};

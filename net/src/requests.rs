@@ -1,8 +1,8 @@
 //! The tasks that perform a process's requests: disk, connector I/O, dialling and accepting.
 
+use gear_core::cluster::host::process::{DiskRequest, ProcessInput};
 use gear_core::common::limits::DIAL_TIMEOUT;
 use gear_core::effect::IoRequest;
-use gear_core::host::process::{DiskRequest, ProcessInput};
 use gear_core::id::{ConnectionId, TaskId, Token};
 use gear_core::protocol::control::Address;
 use std::io::ErrorKind;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gear_core::api::{Driver, Owned};
-use gear_core::capture::{self, Capture};
+use gear_core::app::capture::{self, Capture};
 use gear_core::common::collect::CollectMap;
 use gear_core::common::escape::one_line;
 use gear_core::common::limits::KEY_GROUPS_DEFAULT;

@@ -13,6 +13,7 @@
 //! decides what a run has to do before its app master starts.
 
 mod autoscale;
+pub mod capture;
 mod deploy;
 mod epochs;
 mod fleet;

@@ -387,7 +387,7 @@ mod tests {
     fn the_masters_count_each_replacement_of_an_executor() {
         for pair in FAILURES_BEFORE_MOVE.windows(2) {
             let between: Duration = (pair[0]..pair[1]).map(wait_after).sum();
-            assert!(between > crate::master::duties::FAILURES_TOGETHER, "{pair:?}");
+            assert!(between > crate::cluster::master::duties::FAILURES_TOGETHER, "{pair:?}");
         }
     }
 }

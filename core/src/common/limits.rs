@@ -297,7 +297,7 @@ pub(crate) const READ_AHEAD_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// nothing more ahead.
 pub(crate) const READ_AHEAD_LOOK_MAX: Duration = Duration::from_secs(5);
 /// The longest time for which an executor reads ahead. It has to listen within
-/// [`START_PATIENCE`](crate::master::duties::START_PATIENCE).
+/// [`START_PATIENCE`](crate::cluster::master::duties::START_PATIENCE).
 pub(crate) const READ_AHEAD_MAX: Duration = Duration::from_secs(40);
 /// How often an executor finds out what the newest epoch has in addition to what it has read ahead.
 /// Each time, less is left to be read.

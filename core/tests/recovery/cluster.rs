@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use gear_core::api::files::NoFiles;
 use gear_core::app::{AppMaster, Outcome, QuarantineReply, QuarantineRequest};
+use gear_core::cluster::host::Faults;
 use gear_core::common::random::Random;
 use gear_core::dataplane::executor::{Activity, Executor};
 use gear_core::dataplane::flow::chain::push::Unguarded;
 use gear_core::dataplane::task::{QuarantineGroup, World};
 use gear_core::effect::{Effect, IoError, IoErrorKind, IoRequest, Place, StoreRequest};
-use gear_core::host::Faults;
 use gear_core::id::{AppTerm, ExecutorId, TaskId, Token};
 use gear_core::protocol::control::Address;
 use gear_core::protocol::message::{Input, Message};

@@ -8,6 +8,7 @@ use gear_core::api::files::NoFiles;
 use gear_core::api::source::IDLE_PARTITIONS;
 use gear_core::api::{Operator, OperatorContext};
 use gear_core::clock::Watermarks;
+use gear_core::cluster::host::NoFaults;
 use gear_core::common::dag::Partitioner;
 use gear_core::dataplane::executor::{Activity, Executor};
 use gear_core::dataplane::flow::batch::Batch;
@@ -15,7 +16,6 @@ use gear_core::dataplane::flow::chain::push::{Guard, Pause};
 use gear_core::dataplane::task::World;
 use gear_core::dsl::{App, GraphBuilder, Job, Settings};
 use gear_core::effect::{Effect, Place, StoreReply, StoreRequest};
-use gear_core::host::NoFaults;
 use gear_core::id::{AppTerm, Attempt, ChannelId, Epoch, ExecutorId, ProcessorId, TaskId, Token};
 use gear_core::protocol::message::{
     Barrier, Deployment, EpochStart, Input, Item, Message, Partition, TaskDeployment, TaskPhase,

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use gear_core::host::{Fault, Faults};
+use gear_core::cluster::host::{Fault, Faults};
 
 use crate::random::run;
 use crate::replays;

@@ -3,7 +3,7 @@
 use std::panic::catch_unwind;
 
 use gear_core::app::Outcome;
-use gear_core::host::{Faults, NoFaults};
+use gear_core::cluster::host::{Faults, NoFaults};
 
 use crate::cluster::{Cluster, Who};
 use crate::job::{Numbers, expected, visible};

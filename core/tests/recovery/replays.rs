@@ -7,13 +7,13 @@ use std::panic::catch_unwind;
 
 use gear_core::api::Record;
 use gear_core::app::{Outcome, QuarantineRequest, QuarantineResult, Stage};
+use gear_core::cluster::host::{Faults, NoFaults};
 use gear_core::dataplane::checkpoint::QuarantineIndex;
 use gear_core::dataplane::checkpoint::history::{Records, settle};
 use gear_core::dataplane::checkpoint::record::{self, Record as LogRecord, number_of};
 use gear_core::dataplane::flow::chain::push::Quarantined;
 use gear_core::dataplane::task::{QuarantineGroup, decode_quarantine};
 use gear_core::dsl::{App, Job, Settings};
-use gear_core::host::{Faults, NoFaults};
 
 use crate::cluster::{Cluster, Who};
 use crate::job::{KEYS, Numbers, epochs, visible};

@@ -1,8 +1,8 @@
 //! Cases that random tests rarely reach.
 
 use gear_core::app::{Outcome, Stage};
+use gear_core::cluster::host::NoFaults;
 use gear_core::dataplane::checkpoint::record::Record;
-use gear_core::host::NoFaults;
 use gear_core::id::Epoch;
 use gear_core::protocol::message::Input;
 

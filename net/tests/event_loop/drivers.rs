@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use gear_core::api::files::NoFiles;
+use gear_core::cluster::host::process::{DiskReply, DiskRequest};
 use gear_core::dataplane::flow::chain::push::Unguarded;
 use gear_core::effect::{IoError, IoRequest, Notice, StoreReply, StoreRequest};
-use gear_core::host::process::{DiskReply, DiskRequest};
 use gear_core::id::{AppId, ExecutorId, TaskId};
 use gear_core::protocol::control::{AppSpec, LaunchOrder, ProcessId, Role};
 use gear_core::time::{Time, WallTime};

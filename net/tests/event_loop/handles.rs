@@ -1,6 +1,6 @@
 //! Tests of commands from other threads.
 
-use gear_core::host::process::{Answer, Command, ProcessEffect, ProcessInput};
+use gear_core::cluster::host::process::{Answer, Command, ProcessEffect, ProcessInput};
 use gear_core::id::{Epoch, NodeId};
 use gear_net::tcp::Tcp;
 use gear_net::{EventLoop, Handle, Limits};

@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use drivers::{Machine, drivers};
+use gear_core::cluster::host::process::{
+    ACCEPTED, DiskReply, DiskRequest, ProcessEffect, ProcessInput,
+};
 use gear_core::common::limits::BATCH_BYTES;
 use gear_core::effect::{Answering, Blob, IoRequest, Question, StoreReply, StoreRequest};
-use gear_core::host::process::{ACCEPTED, DiskReply, DiskRequest, ProcessEffect, ProcessInput};
 use gear_core::id::{ConnectionId, ProcessorId, TaskId, Token};
 use gear_core::protocol::control::Address;
 use gear_core::protocol::wire::frame::{HEADER_BYTES, OutgoingFrame};

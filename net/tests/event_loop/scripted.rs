@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::mem::take;
 use std::rc::Rc;
 
+use gear_core::cluster::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::dataplane::executor::Activity;
 use gear_core::dataplane::task::World;
-use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::time::{Duration, Time};
 
 type Script = Box<dyn FnMut(ProcessInput, &mut Vec<ProcessEffect>)>;

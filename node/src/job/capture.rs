@@ -11,7 +11,7 @@ use clap::Args;
 use gear_connectors::driver::Registry;
 use gear_connectors::internal::durable::{self, PRIVATE_FILE, SHARED_FOLDER};
 use gear_core::api::SourceContext;
-use gear_core::capture::{Capture, CaptureEnd, FILE, QuarantineSearch, Recorder};
+use gear_core::app::capture::{Capture, CaptureEnd, FILE, QuarantineSearch, Recorder};
 use gear_core::common::collect::CollectMap;
 use gear_core::dataplane::checkpoint::history::settle;
 use gear_core::dataplane::checkpoint::record::{EpochRecord, Identity, Record, object_name};

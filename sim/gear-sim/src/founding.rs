@@ -9,8 +9,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gear_core::cluster::master::founding::{
+    Candidate, FoundingStep, GossipedNode, Membership, next_step,
+};
 use gear_core::id::NodeId;
-use gear_core::master::founding::{Candidate, FoundingStep, GossipedNode, Membership, next_step};
 use gear_core::protocol::control::Address;
 use gear_core::time::{Duration, Time};
 

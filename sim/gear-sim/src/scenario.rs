@@ -265,7 +265,7 @@ fn scripted(
 const EPOCHS_MAX: u32 = 250;
 
 /// The same for a given workload, with or without a bug in the engine.
-fn scripted_with<F: gear_core::host::Faults>(
+fn scripted_with<F: gear_core::cluster::host::Faults>(
     name: &'static str,
     seed: u64,
     mut swarm: Swarm,
@@ -364,7 +364,7 @@ const CUT_OFF: &str = "app-master-cut-off";
 /// Again and again, an app master is cut off together with an executor of its app. It rolls tasks
 /// back there, while its successor takes the same tasks over in their present state.
 #[must_use]
-pub(crate) fn app_master_cut_off<F: gear_core::host::Faults>(
+pub(crate) fn app_master_cut_off<F: gear_core::cluster::host::Faults>(
     seed: u64,
     wanted: &Wanted,
     options: &Options,
@@ -502,7 +502,7 @@ const SUBMISSIONS: u32 = 3;
 /// Every later leader must know exactly what was submitted, and every worker must launch it. Each
 /// submission must count once, and the committed output must be right.
 #[must_use]
-pub(crate) fn dag_version_after_leader_loss<F: gear_core::host::Faults>(
+pub(crate) fn dag_version_after_leader_loss<F: gear_core::cluster::host::Faults>(
     seed: u64,
     wanted: &Wanted,
     options: &Options,

@@ -7,7 +7,7 @@
 use std::cell::Cell;
 
 use gear_connectors::faults as connectors;
-use gear_core::host;
+use gear_core::cluster::host;
 
 use crate::large;
 use crate::random::{Part, Random, mix};

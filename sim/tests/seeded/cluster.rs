@@ -2,7 +2,7 @@
 //! seeds, and the same seeds pass without it.
 
 use gear_connectors::faults::BatchFault;
-use gear_core::host::Fault;
+use gear_core::cluster::host::Fault;
 use gear_sim::report::Options;
 use gear_sim::scenario;
 use gear_sim::seeded::{Bug, with_batch_fault};

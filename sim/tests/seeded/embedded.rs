@@ -1,7 +1,7 @@
 //! The simulator finds bugs in the engine, and the same seeds pass without them.
 
 use gear_connectors::faults;
-use gear_core::host::Fault;
+use gear_core::cluster::host::Fault;
 use gear_sim::direct::Options;
 use gear_sim::scenario;
 use gear_sim::seeded::Bug;

@@ -1,7 +1,7 @@
 //! The simulator finds bugs in the sources and sinks for HDFS.
 
 use gear_connectors::faults;
-use gear_core::host;
+use gear_core::cluster::host;
 use gear_sim::seeded::Bug;
 
 use crate::bug::{self, OUTPUT};

@@ -2,7 +2,7 @@
 //! number of seeds, and the same seeds pass without it.
 
 use gear_connectors::faults;
-use gear_core::host;
+use gear_core::cluster::host;
 use gear_sim::report::Options;
 use gear_sim::scenario;
 use gear_sim::seeded::Bug;

@@ -1,6 +1,6 @@
 //! The simulator finds bugs of a state in an LSM tree, and the same seeds pass without them.
 
-use gear_core::host::Fault;
+use gear_core::cluster::host::Fault;
 use gear_sim::report::Options;
 use gear_sim::scenario;
 use gear_sim::seeded::Bug;

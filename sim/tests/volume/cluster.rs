@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use crate::seeds::{all_seeds, checked, run_seeds, share};
-use gear_core::host::Rare;
+use gear_core::cluster::host::Rare;
 use gear_sim::cluster::{FaultKind, Wanted};
 use gear_sim::report::{Ensemble, Options, Report, spread};
 use gear_sim::scenario::{self, Scenario};

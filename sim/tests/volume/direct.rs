@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use gear_core::host::Rare;
+use gear_core::cluster::host::Rare;
 use gear_sim::direct::{Options, Report};
 use gear_sim::scenario;
 use gear_sim::seeded::PLACES;

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use gear_core::capture::Capture;
+use gear_core::app::capture::Capture;
 use gear_node::BadRecord;
 use gear_node::prelude::*;
 use gear_node::testing::Harness;

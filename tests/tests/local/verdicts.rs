@@ -4,7 +4,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use gear_core::capture::Capture;
+use gear_core::app::capture::Capture;
 use gear_core::dataplane::flow::chain::push::Quarantined;
 use gear_node::prelude::*;
 use gear_node::testing::{Harness, Input};

@@ -1,6 +1,6 @@
 //! Requests to stores, disks and connectors, their answers, and notices to the user.
 //!
-//! This is plain data that every machine can use. [`crate::effect`] and [`crate::host::process`]
+//! This is plain data that every machine can use. [`crate::effect`] and [`crate::cluster::host::process`]
 //! say when a driver performs it.
 
 mod question;

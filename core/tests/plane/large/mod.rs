@@ -16,12 +16,12 @@ use gear_core::api::key::{Key, key_group, task_of_group};
 use gear_core::api::window::WINDOW_END;
 use gear_core::api::{Either, Owned, Record, Window};
 use gear_core::clock::Watermarks;
+use gear_core::cluster::host::{Fault, Faults, Rare};
 use gear_core::common::limits::KEY_GROUPS_DEFAULT;
 use gear_core::dataplane::flow::state::lsm::{
     LSM_FORMATS, LSM_VERSION, PAGES_VERSION, is_lsm, is_sst_file,
 };
 use gear_core::dsl::{App, Settings, Stream, Tumbling, Within};
-use gear_core::host::{Fault, Faults, Rare};
 use gear_core::time::{Duration, WallTime};
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -8,20 +8,20 @@ use std::sync::Arc;
 
 use gear_core::api::files::NoFiles;
 use gear_core::app::AppPlan;
+use gear_core::cluster::host::process::{
+    ACCEPTED, Answer, Command, DiskReply, DiskRequest, Process, ProcessEffect, ProcessInput,
+};
+use gear_core::cluster::host::{
+    AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults, NodeConfig, NodeProcess,
+    PulseProcess, ReadAhead,
+};
+use gear_core::cluster::master::quorum::Formation;
 use gear_core::dataplane::executor::{Activity, PreparedState, Program};
 use gear_core::dataplane::flow::chain::push::{CurrentTurn, Guard};
 use gear_core::dataplane::task::World;
 use gear_core::dsl::Job;
 use gear_core::effect::{IoError, IoErrorKind, StoreReply, StoreRequest};
-use gear_core::host::process::{
-    ACCEPTED, Answer, Command, DiskReply, DiskRequest, Process, ProcessEffect, ProcessInput,
-};
-use gear_core::host::{
-    AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults, NodeConfig, NodeProcess,
-    PulseProcess, ReadAhead,
-};
 use gear_core::id::{ConnectionId, Incarnation, NodeId, RequestId, TaskId};
-use gear_core::master::quorum::Formation;
 use gear_core::protocol::control::{
     Address, ClientRequest, LaunchOrder, ProcessId, Reply, Resources, Role,
 };

@@ -3,12 +3,12 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use gear_core::cluster::host::process::{Process, ProcessEffect, ProcessInput};
+use gear_core::cluster::host::{ExecutorProcess, NoFaults};
 use gear_core::common::limits::WAITING_MEMORY_PARTS;
 use gear_core::dataplane::executor::Activity;
 use gear_core::dataplane::task::World;
 use gear_core::dsl::{App, Job, Settings};
-use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
-use gear_core::host::{ExecutorProcess, NoFaults};
 use gear_core::time::Time;
 
 use super::machine::Machine;

@@ -5,10 +5,10 @@ mod machine;
 mod memory;
 
 use gear_core::app::{QuarantineResult, Stage};
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::common::limits::TERMS_PER_APP;
 use gear_core::common::limits::{BUSY_MAX, FILE_READ_MAX, GRACE};
 use gear_core::dataplane::task::QuarantineGroup;
-use gear_core::host::process::{Answer, Command};
 use gear_core::id::{AppId, AppTerm, Epoch, ExecutorId, NodeId, ProcessorId, TaskId};
 use gear_core::protocol::control::{
     AppOutcome, AppSpec, AppStatus, ClientRequest, ClusterStatus, DesiredState, ProcessId, Reply,

@@ -4,7 +4,7 @@ use std::io;
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use gear_core::host::process::{Answer, Command};
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::id::{AppId, NodeId, RequestId};
 use gear_core::protocol::control::{Address, ClientRequest, ProcessId};
 

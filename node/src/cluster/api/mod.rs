@@ -12,9 +12,9 @@ pub(crate) mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gear_core::change::Versions;
+use gear_core::cluster::change::Versions;
+use gear_core::cluster::host::process::Answer;
 use gear_core::dataplane::checkpoint::history::{History, settle};
-use gear_core::host::process::Answer;
 use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
 use gear_core::protocol::control::{
     AppOutcome, AppStatus, AutoscalingStatus, ClientRequest, ClusterStatus, HealthStatus,

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use gear_connectors::internal::durable;
-use gear_core::host::process::{DiskReply, DiskRequest};
+use gear_core::cluster::host::process::{DiskReply, DiskRequest};
 use redb::{Builder, Database, DatabaseError, ReadableTable as _, StorageError, TableDefinition};
 use tokio::task::spawn_blocking;
 

@@ -3,7 +3,7 @@
 use std::io;
 
 use async_trait::async_trait;
-use gear_core::host::process::{Answer, Command};
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::id::{AppId, RequestId};
 use gear_core::protocol::control::{ClientRequest, ProcessId};
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use gear_core::host::process::{Answer, Command};
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::id::{NodeId, RequestId};
 use gear_core::protocol::control::{Address, ClientRequest, Reply};
 use gear_net::Handle;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use gear_core::master::quorum::VOTERS_MAX;
+use gear_core::cluster::master::quorum::VOTERS_MAX;
 use gear_core::protocol::control::Resources;
 use gear_core::scheduler::Scheduler;
 use serde::Deserialize;

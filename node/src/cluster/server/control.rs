@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::thread::JoinHandle;
 
-use gear_core::host::{NoFaults, NodeConfig, NodeProcess, PulseProcess};
+use gear_core::cluster::host::{NoFaults, NodeConfig, NodeProcess, PulseProcess};
 use gear_core::protocol::control::Address;
 use gear_core::scheduler::Scheduler;
 use gear_net::runtime::spawned;

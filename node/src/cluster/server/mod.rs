@@ -29,12 +29,12 @@ use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use gear_core::host::{NoFaults, NodeConfig};
-use gear_core::id::{Incarnation, NodeId};
-use gear_core::master::founding::{
+use gear_core::cluster::host::{NoFaults, NodeConfig};
+use gear_core::cluster::master::founding::{
     Candidate, FIRST_LISTEN, FoundingStep, GossipedNode, Membership, next_step,
 };
-use gear_core::master::quorum::Formation;
+use gear_core::cluster::master::quorum::Formation;
+use gear_core::id::{Incarnation, NodeId};
 use gear_core::protocol::control::Address;
 use gear_core::scheduler::Scheduler;
 use tokio::runtime::Runtime;

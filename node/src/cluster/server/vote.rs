@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use gear_core::host::process::Answer;
+use gear_core::cluster::host::process::Answer;
 use gear_core::protocol::control::{ClientRequest, Reason, Reply};
 use tokio::time::{Instant, sleep};
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use gear_core::change::StreamTypes;
+use gear_core::cluster::change::StreamTypes;
 use gear_core::protocol::link::handshake::VERSIONS;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};

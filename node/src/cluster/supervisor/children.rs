@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use gear_core::host::process::{Answer, Command};
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::id::{Incarnation, NodeId};
 use gear_core::protocol::control::{Address, LaunchOrder, ProcessId, Role};
 use gear_core::protocol::control::{Reason, ReasonKind};

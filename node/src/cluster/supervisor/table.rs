@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::common::limits::{PAUSE_DEADLINE, SAVEPOINT_DEADLINE, SCALE_DEADLINE};
-use gear_core::host::process::{Answer, Command};
 use gear_core::protocol::control::{Address, ProcessId, Reason};
 use gear_core::protocol::metrics::{AppFigures, ProcessFigures};
 use tokio::sync::{mpsc, oneshot};

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use gear_core::host::process::Answer;
+use gear_core::cluster::host::process::Answer;
 use gear_core::protocol::control::{Reason, ReasonKind, Reply};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::common::limits::MESSAGE_BYTES_MAX;
-use gear_core::host::process::{Answer, Command};
 use gear_core::id::{Incarnation, NodeId};
 use gear_core::protocol::control::{Address, LaunchOrder, Reason};
 use serde::de::DeserializeOwned;

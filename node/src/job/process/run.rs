@@ -7,18 +7,18 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use gear_connectors::driver::Registry;
+use gear_core::cluster::host::process::Process;
+use gear_core::cluster::host::{
+    AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults, PulseProcess, ReadAhead,
+};
+use gear_core::cluster::worker::exit_without_input;
 use gear_core::dataplane::checkpoint::plan::AppPlan;
 use gear_core::dataplane::checkpoint::record::{FOLDER, Identity};
 use gear_core::dataplane::executor::{PreparedState, Program};
 use gear_core::effect::StoreRequest;
-use gear_core::host::process::Process;
-use gear_core::host::{
-    AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults, PulseProcess, ReadAhead,
-};
 use gear_core::protocol::control::{Address, LaunchOrder, Reason, Role};
 use gear_core::protocol::link::handshake::{VERSIONS, Versions};
 use gear_core::time::Time;
-use gear_core::worker::exit_without_input;
 use gear_net::runtime::spawned;
 use gear_net::shared::Folder;
 use gear_net::{EventLoop, Handle, Limits, Listener};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::change::StreamTypes;
+use gear_core::cluster::change::StreamTypes;
 use gear_core::dsl::Job;
 
 /// What the streams of a job carry.

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gear_core::cluster::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::dataplane::executor::Activity;
 use gear_core::dataplane::task;
-use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::id::{AppId, ConnectionId, NodeId, RequestId};
 use gear_core::protocol::control::{Address, AppSpec, ClientRequest, ControlMessage, Peer, Reply};
 use gear_core::protocol::link::handshake::{ConnectionPurpose, Hello, VERSIONS};

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use gear_core::host::Faults as Bugs;
+use gear_core::cluster::host::Faults as Bugs;
 use gear_core::id::AppId;
 use gear_core::protocol::control::{Address, Role};
 use gear_core::time::{Duration, Time};

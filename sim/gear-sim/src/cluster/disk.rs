@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use gear_core::host::process::DiskReply;
+use gear_core::cluster::host::process::DiskReply;
 use gear_core::id::Token;
 
 use crate::random::Random;

@@ -1,6 +1,6 @@
 //! What nodes ask their disks, and when these answer.
 
-use gear_core::host::process::{DiskReply, DiskRequest, ProcessInput};
+use gear_core::cluster::host::process::{DiskReply, DiskRequest, ProcessInput};
 use gear_core::id::Token;
 use gear_core::time::Time;
 

@@ -1,7 +1,7 @@
 //! The direct simulator of a whole cluster: machines with disks and clocks, a network between them,
 //! the processes on them, and the faults of all these.
 //!
-//! It drives the same processes as production, as [`gear_core::host::process::Process`]es, and
+//! It drives the same processes as production, as [`gear_core::cluster::host::process::Process`]es, and
 //! knows nothing about the content of their messages.
 
 pub(crate) mod autoscaling;
@@ -166,7 +166,7 @@ pub(crate) fn run_changes(seed: u64, wanted: &Wanted, options: &Options) -> Repo
 }
 
 /// Runs a given setup and workload.
-pub(crate) fn run_setup<F: gear_core::host::Faults>(
+pub(crate) fn run_setup<F: gear_core::cluster::host::Faults>(
     scenario: &'static str,
     setup: &Setup,
     swarm: &Swarm,

@@ -5,7 +5,7 @@
 //! not acknowledged. A machine without power does not answer. After its boot it knows none of its
 //! old connections, and resets them if the other end continues using them.
 
-use gear_core::host::process::{ACCEPTED, ProcessInput};
+use gear_core::cluster::host::process::{ACCEPTED, ProcessInput};
 use gear_core::id::ConnectionId;
 use gear_core::protocol::control::Address;
 use gear_core::time::Time;

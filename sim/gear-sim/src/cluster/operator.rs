@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gear_core::app::QuarantineResult;
+use gear_core::cluster::host::process::{Answer, Command, ProcessInput};
 use gear_core::dataplane::checkpoint::savepoint::FOLDER;
 use gear_core::dataplane::task::QuarantineGroup;
-use gear_core::host::process::{Answer, Command, ProcessInput};
 use gear_core::id::{AppId, Epoch, NodeId, RequestId};
 use gear_core::protocol::control::{AppSpec, ClientRequest, Reply, Role};
 use gear_core::time::Duration;

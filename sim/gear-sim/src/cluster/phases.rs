@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::DerefMut;
 
-use gear_core::host::process::{Command, ProcessInput};
+use gear_core::cluster::host::process::{Command, ProcessInput};
 use gear_core::time::{Duration, Time};
 
 use super::fault::FaultKind;

@@ -5,14 +5,14 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use gear_core::app::Stage;
-use gear_core::dataplane::executor::{PreparedState, Program};
-use gear_core::host::{
+use gear_core::cluster::host::{
     AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, Faults, NodeConfig, NodeProcess,
     ReadAhead,
 };
+use gear_core::cluster::master::quorum::{Formation, QuorumRole, UpdateNumber};
+use gear_core::cluster::master::state::State;
+use gear_core::dataplane::executor::{PreparedState, Program};
 use gear_core::id::{AppId, Attempt, Epoch, Incarnation, MasterTerm, NodeId};
-use gear_core::master::quorum::{Formation, QuorumRole, UpdateNumber};
-use gear_core::master::state::State;
 use gear_core::protocol::control::{Address, Demand, Peer, Role};
 use gear_core::protocol::link::Link;
 use gear_core::protocol::metrics::AppFigures;

@@ -6,8 +6,8 @@ use std::cell::Cell;
 
 use gear_connectors::model::ModelDisk;
 use gear_core::api::{FileInfo, Files};
+use gear_core::cluster::host::process::ProcessInput;
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, StoreReply, StoreRequest};
-use gear_core::host::process::ProcessInput;
 use gear_core::id::{AppId, TaskId, Token};
 use gear_core::protocol::control::AppSpec;
 use gear_core::time::Time;

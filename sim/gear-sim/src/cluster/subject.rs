@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use gear_connectors::kafka::model::ModelCluster;
 use gear_connectors::model::ModelDisk;
-use gear_core::capture::Capture;
-use gear_core::host::process::Process;
+use gear_core::app::capture::Capture;
+use gear_core::cluster::host::process::Process;
+use gear_core::cluster::master::state::State;
 use gear_core::id::{
     AppId, AppTerm, Attempt, Epoch, Incarnation, MasterTerm, NodeId, RequestId, TaskId,
 };
-use gear_core::master::state::State;
 use gear_core::protocol::control::{
     Address, AppOutcome, AppSpec, Demand, DesiredState, LaunchOrder, Resources,
 };

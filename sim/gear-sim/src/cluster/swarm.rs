@@ -7,7 +7,7 @@ use gear_connectors::faults::Faults;
 use gear_connectors::kafka::model::ModelCluster;
 use gear_connectors::model::ModelDisk;
 use gear_core::app::Guarantee;
-use gear_core::change::{self, ChangeRequest, StreamTypes, UpdateFacts};
+use gear_core::cluster::change::{self, ChangeRequest, StreamTypes, UpdateFacts};
 use gear_core::common::dag::scale;
 use gear_core::dsl::Job;
 use gear_core::protocol::control::{AppSpec, DesiredState, LaunchOrder};

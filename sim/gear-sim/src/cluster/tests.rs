@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use gear_connectors::model::ModelDisk;
-use gear_core::dataplane::executor::Activity;
-use gear_core::dataplane::task;
-use gear_core::host::process::{
+use gear_core::cluster::host::process::{
     ACCEPTED, DiskReply, DiskRequest, Process, ProcessEffect, ProcessInput,
 };
+use gear_core::dataplane::executor::Activity;
+use gear_core::dataplane::task;
 use gear_core::id::{AppId, ConnectionId, Incarnation, MasterTerm, NodeId, Token};
 use gear_core::protocol::control::{Address, AppSpec};
 use gear_core::time::{Duration, Time};

@@ -5,9 +5,9 @@
 //! A watchdog has a number and connections like a process. No fault hits it alone: it stands still
 //! and ends with its executor.
 
+use gear_core::cluster::host::PulseProcess;
+use gear_core::cluster::host::process::{ProcessEffect, ProcessInput};
 use gear_core::dataplane::flow::chain::push::{CurrentTurn, Guard};
-use gear_core::host::PulseProcess;
-use gear_core::host::process::{ProcessEffect, ProcessInput};
 use gear_core::protocol::control::Address;
 use gear_core::time::Time;
 

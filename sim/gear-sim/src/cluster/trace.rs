@@ -1,7 +1,7 @@
 //! How the trace records the inputs and effects of a cluster's processes.
 
+use gear_core::cluster::host::process::{DiskReply, DiskRequest, ProcessEffect, ProcessInput};
 use gear_core::effect::StoreReply;
-use gear_core::host::process::{DiskReply, DiskRequest, ProcessEffect, ProcessInput};
 use gear_core::time::Time;
 
 use crate::direct::trace::{request_to_disk, request_to_store};

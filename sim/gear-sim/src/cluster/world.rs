@@ -4,9 +4,9 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BinaryHeap};
 
+use gear_core::cluster::host::process::{ProcessEffect, ProcessInput};
 use gear_core::dataplane::flow::state::lsm::is_sst_file;
 use gear_core::effect::{IoRequest, StoreRequest};
-use gear_core::host::process::{ProcessEffect, ProcessInput};
 use gear_core::id::{AppId, TaskId, Token};
 use gear_core::protocol::control::{Address, Reason};
 use gear_core::time::{Duration, Time};

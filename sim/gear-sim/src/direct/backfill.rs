@@ -9,7 +9,7 @@ use std::sync::Arc;
 use gear_core::api::source::{PAUSED_PARTITIONS, TimeOrder};
 use gear_core::app::{Failure, Guarantee};
 use gear_core::clock::Watermarks;
-use gear_core::host::Faults;
+use gear_core::cluster::host::Faults;
 use gear_core::time::{Duration, Time};
 
 use super::config::Config;

@@ -1,6 +1,6 @@
 //! How processes are lost: after a random number of effects, or right after a step of a commit.
 
-use gear_core::host::Faults;
+use gear_core::cluster::host::Faults;
 
 use super::config::Config;
 use super::world::{EVENTS_MAX, Event, World};

@@ -1,7 +1,7 @@
 //! New partitions of the input that appear while a job runs. Such a job never ends, so the
 //! simulator watches it until it has processed the whole input.
 
-use gear_core::host::Faults;
+use gear_core::cluster::host::Faults;
 use gear_core::time::{Duration, Time};
 
 use super::process::built;

@@ -4,8 +4,8 @@
 //! arrive again first.
 
 use gear_connectors::model::ModelDisk;
+use gear_core::cluster::host::Faults;
 use gear_core::effect::Place;
-use gear_core::host::Faults;
 use gear_core::protocol::message::Input;
 use gear_core::time::Duration;
 

@@ -19,7 +19,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use gear_core::app::{Failure, NextRun, Outcome};
-use gear_core::host::Faults;
+use gear_core::cluster::host::Faults;
 
 use crate::oracle::arrivals;
 use crate::oracle::result::Committed;

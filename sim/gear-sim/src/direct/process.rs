@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use gear_core::api::Files;
 use gear_core::app::{AppMaster, Guarantee, Placement, plan_job};
+use gear_core::cluster::host::Faults;
 use gear_core::dataplane::checkpoint::Identity;
 use gear_core::dataplane::executor::{Activity, Executor, Program};
 use gear_core::dataplane::flow::chain::push::Guard;
 use gear_core::dataplane::task::{QuarantinePolicy, TaskOptions, World};
 use gear_core::effect::{Effect, Place};
-use gear_core::host::Faults;
 use gear_core::id::{ExecutorId, TaskId};
 use gear_core::protocol::message::Input;
 use gear_core::time::{EventTime, Time, WallTime};

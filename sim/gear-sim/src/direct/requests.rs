@@ -1,7 +1,7 @@
 //! The services that operators ask.
 
+use gear_core::cluster::host::Faults;
 use gear_core::effect::{IoError, IoRequest, Place, Question};
-use gear_core::host::Faults;
 use gear_core::id::{TaskId, Token};
 use gear_core::protocol::message::Input;
 

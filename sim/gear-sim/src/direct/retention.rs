@@ -1,7 +1,7 @@
 //! Retention removes records that the job reads, and the job reports what it missed.
 
 use gear_connectors::kafka::WhenGone;
-use gear_core::host::Faults;
+use gear_core::cluster::host::Faults;
 
 use super::world::World;
 use crate::cluster::FaultKind;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_core::crdt::Stamp;
+use gear_core::cluster::crdt::Stamp;
 use gear_core::id::MasterTerm;
 
 /// The stamp of each register in the masters' state, by the register's name.

@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use gear_connectors::stand_ins::SimulatedClock;
 use gear_core::api::{FileInfo, Files};
+use gear_core::cluster::host::process::{DiskReply, DiskRequest};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, Question, StoreReply, StoreRequest};
-use gear_core::host::process::{DiskReply, DiskRequest};
 use gear_core::id::{AppId, TaskId, Token};
 use gear_core::time::{Duration, Time, WallTime};
 use gear_net::{Chopped, Clock, Disk, Io, Platform, Store};

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use gear_core::cluster::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::dataplane::executor::Activity;
 use gear_core::dataplane::task::World;
-use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::id::ConnectionId;
 use gear_core::protocol::control::{Address, Reason};
 use gear_core::time::Time;

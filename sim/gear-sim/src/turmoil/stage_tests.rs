@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use gear_core::cluster::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::dataplane::executor::Activity;
 use gear_core::dataplane::task::World;
-use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::id::{ConnectionId, NodeId};
 use gear_core::protocol::control::Address;
 use gear_core::time::{Duration, Time, millis};

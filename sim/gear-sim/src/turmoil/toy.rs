@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use gear_connectors::model::ModelDisk;
+use gear_core::cluster::host::process::{ACCEPTED, DiskReply, DiskRequest};
+use gear_core::cluster::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::dataplane::executor::Activity;
 use gear_core::dataplane::task::World;
 use gear_core::effect::{StoreReply, StoreRequest};
-use gear_core::host::process::{ACCEPTED, DiskReply, DiskRequest};
-use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
 use gear_core::id::{AppId, ConnectionId, ExecutorId, NodeId, Token};
 use gear_core::protocol::control::{Address, AppSpec, LaunchOrder, ProcessId, Role};
 use gear_core::time::{Duration, Time, millis};

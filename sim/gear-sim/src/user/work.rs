@@ -8,7 +8,7 @@ use std::sync::Arc;
 use gear_connectors::model::ModelDisk;
 use gear_connectors::stand_ins::{Replacing, SimulatedClock, StandIns, output_lines};
 use gear_core::app::Guarantee;
-use gear_core::capture::Capture;
+use gear_core::app::capture::Capture;
 use gear_core::common::dag::Partitioner;
 use gear_core::common::escape::one_line;
 use gear_core::dataplane::stand_in::ErasedType;

@@ -6,8 +6,8 @@ use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
 use gear_connectors::os::OsFiles;
+use gear_core::cluster::host::process::{DiskReply, DiskRequest};
 use gear_core::effect::{IoError, IoRequest, StoreReply, StoreRequest};
-use gear_core::host::process::{DiskReply, DiskRequest};
 use gear_core::id::TaskId;
 use gear_core::protocol::control::{LaunchOrder, ProcessId};
 use gear_net::clock::SystemClock;

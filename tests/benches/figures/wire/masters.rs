@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use gear_core::cluster::host::process::{Process, ProcessEffect, ProcessInput};
+use gear_core::cluster::host::{AppProcess, NoFaults};
 use gear_core::dataplane::executor::Activity;
 use gear_core::dataplane::task::World;
-use gear_core::host::process::{Process, ProcessEffect, ProcessInput};
-use gear_core::host::{AppProcess, NoFaults};
 use gear_core::id::{AppTerm, ConnectionId, ExecutorId, MasterTerm, NodeId};
 use gear_core::protocol::control::{
     Address, AppOrders, AppOutcome, ControlMessage, DesiredState, Grant, Peer, ProcessState,

@@ -18,12 +18,12 @@ use std::time::Instant;
 
 use gear_connectors::os::OsFiles;
 use gear_core::app::{AppPlan, Placement, plan_job};
+use gear_core::cluster::host::process::Process;
+use gear_core::cluster::host::{AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults};
 use gear_core::dataplane::checkpoint::Identity;
 use gear_core::dataplane::executor::Program;
 use gear_core::dataplane::task::{QuarantinePolicy, TaskOptions};
 use gear_core::dsl::Job;
-use gear_core::host::process::Process;
-use gear_core::host::{AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults};
 use gear_core::id::{AppId, AppTerm, ExecutorId, Incarnation};
 use gear_core::protocol::control::{Address, AppSpec, LaunchOrder, ProcessId, Role};
 use gear_core::time::{Duration, seconds};

@@ -114,7 +114,7 @@ pub trait Guard {
     fn name_processors(&mut self, _names: Vec<String>) {}
 
     /// What the thread of an executor does now; none if this guard does not know it. A driver
-    /// implements this for the executor's [watchdog](crate::host::PulseProcess), on another thread.
+    /// implements this for the executor's [watchdog](crate::cluster::host::PulseProcess), on another thread.
     fn current_turn(&self) -> Option<CurrentTurn> {
         None
     }

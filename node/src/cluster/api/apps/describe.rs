@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use gear_core::change::StreamTypes;
+use gear_core::cluster::change::StreamTypes;
 use gear_core::protocol::control::{AppSpec, AppStatus};
 use tokio::sync::{Semaphore, SemaphorePermit};
 

@@ -20,7 +20,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use gear_core::host::process::{Answer, Command};
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::protocol::control::{AppOutcome, AppStatus, ClientRequest, DesiredState};
 use gear_core::protocol::metrics::AppFigures;
 use tokio::time::timeout;

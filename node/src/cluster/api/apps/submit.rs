@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use gear_core::cluster::master::duties::{EXECUTORS_PER_APP_MAX, lowest_inherited_term};
 use gear_core::id::{AppTerm, NodeId, RequestId};
-use gear_core::master::duties::{EXECUTORS_PER_APP_MAX, lowest_inherited_term};
 use gear_core::protocol::control::{
     AppSpec, ClientRequest, ClusterStatus, JobArguments, Reply, Resources, WorkerStatus,
 };

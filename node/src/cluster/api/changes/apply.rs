@@ -6,7 +6,7 @@
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gear_core::change::{Declaration, DeclaredChange, Reconciliation, Versions};
+use gear_core::cluster::change::{Declaration, DeclaredChange, Reconciliation, Versions};
 use gear_core::protocol::control::{AppSpec, AppStatus};
 
 use super::preview::preview_of;

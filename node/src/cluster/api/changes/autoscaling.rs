@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use gear_core::change::ChangeRequest;
+use gear_core::cluster::change::ChangeRequest;
 use gear_core::protocol::control::{ClientRequest, Decision, ExecutorRange, Reply};
 
 use super::preview::preview_of;

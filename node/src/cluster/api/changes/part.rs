@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
-use gear_core::host::process::{Answer, Command};
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::protocol::control::AppStatus;
 use serde_json::json;
 
@@ -48,7 +48,7 @@ pub(crate) async fn leave(
 mod tests {
     use std::sync::Arc;
 
-    use gear_core::change::StreamTypes;
+    use gear_core::cluster::change::StreamTypes;
     use gear_core::protocol::control::{ClientRequest, ReplacedPart};
 
     use super::*;

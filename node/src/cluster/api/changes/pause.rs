@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use gear_core::change::UpdateScope;
+use gear_core::cluster::change::UpdateScope;
 use gear_core::common::dag::part::going_on;
 use gear_core::protocol::control::{AppSpec, AppStatus, ClusterStatus, WorkerStatus};
 use indicatif::BinaryBytes;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use gear_core::change::{
+use gear_core::cluster::change::{
     self, ChangePlan, ChangeRefusal, ChangeRequest, DescribedJob, UpdateFacts, Versions,
 };
 use gear_core::common::dag::PartError;

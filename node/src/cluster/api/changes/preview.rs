@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
-use gear_core::change::{ChangeRequest, UpdateScope, Versions};
+use gear_core::cluster::change::{ChangeRequest, UpdateScope, Versions};
 use gear_core::common::dag::{Graph, Kind, diff};
 use gear_core::id::AppId;
 use gear_core::protocol::control::{AppStatus, ClientRequest, DROP_STATE};
@@ -204,7 +204,7 @@ mod tests {
     use gear_core::dataplane::checkpoint::{EpochRecord, Record};
     use gear_core::protocol::control::Reply;
 
-    use gear_core::host::process::Answer;
+    use gear_core::cluster::host::process::Answer;
     use gear_core::id::Epoch;
 
     use gear_core::protocol::message::{Partition, TaskSnapshot};

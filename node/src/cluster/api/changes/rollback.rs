@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
-use gear_core::change::{ChangeRequest, Versions};
+use gear_core::cluster::change::{ChangeRequest, Versions};
 use gear_core::id::{AppId, RequestId};
 use gear_core::protocol::control::{AppStatus, ClientRequest, Reply};
 

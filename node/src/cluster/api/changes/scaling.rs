@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gear_core::app::changed_parallelism;
-use gear_core::host::process::{Answer, Command};
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::protocol::control::AppStatus;
 
 use super::versions::submitted;

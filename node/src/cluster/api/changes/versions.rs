@@ -3,7 +3,7 @@
 
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
-use gear_core::change::{ChangeRequest, UpdateScope, Version, Versions};
+use gear_core::cluster::change::{ChangeRequest, UpdateScope, Version, Versions};
 use gear_core::id::RequestId;
 use gear_core::protocol::control::{AppSpec, AppStatus, ClientRequest, Reason, Reply};
 

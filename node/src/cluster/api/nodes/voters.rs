@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::{Path, State};
-use gear_core::host::process::Answer;
+use gear_core::cluster::host::process::Answer;
+use gear_core::cluster::master::quorum::VOTERS_MAX;
 use gear_core::id::NodeId;
-use gear_core::master::quorum::VOTERS_MAX;
 use gear_core::protocol::control::{Address, ClientRequest, Reply};
 use serde_json::json;
 use tokio::time::sleep;

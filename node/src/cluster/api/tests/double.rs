@@ -7,10 +7,10 @@ use std::time::SystemTime;
 
 use async_trait::async_trait;
 use gear_core::app::QuarantineResult;
+use gear_core::cluster::host::process::{Answer, Command};
 use gear_core::common::dag::{Graph, Kind, Processor};
 use gear_core::dataplane::checkpoint::{EpochRecord, Record};
 use gear_core::dataplane::task::ReplayCounts;
-use gear_core::host::process::{Answer, Command};
 use gear_core::id::{
     AppId, AppTerm, Epoch, ExecutorId, Incarnation, MasterTerm, NodeId, RequestId,
 };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use gear_core::host::process::Answer;
+use gear_core::cluster::host::process::Answer;
 use gear_core::id::NodeId;
 use gear_core::protocol::control::Address;
 use serde_json::json;

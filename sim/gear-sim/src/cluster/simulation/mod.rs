@@ -21,7 +21,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
-use gear_core::capture::Capture;
+use gear_core::app::capture::Capture;
 use gear_core::id::AppId;
 use gear_core::protocol::control::{AppOutcome, Reason};
 use gear_core::time::Time;
