@@ -10,7 +10,7 @@ use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::id::{Attempt, Epoch};
 use gear_core::protocol::message::Pending;
 
-use crate::versioned;
+use crate::common::versioned;
 
 const TAG: u8 = b'C';
 const VERSION: u8 = 2;

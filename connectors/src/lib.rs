@@ -12,16 +12,13 @@ pub mod blackhole;
 mod codecs;
 pub mod collect;
 #[doc(hidden)]
-pub mod driver;
-mod errors;
+pub mod common;
 #[doc(hidden)]
-pub mod faults;
+pub mod driver;
 pub mod files;
-mod format;
 pub mod formats;
 mod fs;
 pub mod generate;
-mod generic;
 pub mod hdfs;
 #[doc(hidden)]
 pub mod internal;
@@ -29,28 +26,12 @@ pub mod kafka;
 pub mod kit;
 #[doc(hidden)]
 pub mod model;
-#[doc(hidden)]
-pub mod os;
-mod random;
-mod runtime;
-mod scan;
-#[doc(hidden)]
-pub mod schemes;
-mod segment;
-#[doc(hidden)]
-pub mod services;
 pub mod socket;
-#[doc(hidden)]
-pub mod stand_ins;
 pub mod stdin;
 pub mod stdout;
 mod stream;
-#[cfg(any(feature = "cloud", feature = "http"))]
-mod tls;
-mod versioned;
-mod zipf;
 
-pub use format::Format;
+pub use codecs::format::Format;
 #[doc(hidden)]
 pub use fs::objects;
 

@@ -13,9 +13,9 @@ use gear_core::effect::{IoError, IoRequest};
 use gear_core::id::{Epoch, Token};
 use gear_core::protocol::message::{ObjectRef, Pending};
 
-use crate::format::Format;
-use crate::segment::Segment;
-use crate::versioned;
+use crate::codecs::format::Format;
+use crate::common::segment::Segment;
+use crate::common::versioned;
 
 /// Limit for the output that waits in an epoch's record, which is read and written as a whole. The
 /// rest waits in the checkpoint store. While earlier output is still being printed, the sink also

@@ -3,9 +3,9 @@
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use gear_connectors::driver::schemes::capabilities;
 use gear_connectors::formats::Error;
 use gear_connectors::internal::{self, Lender, avro};
-use gear_connectors::schemes::capabilities;
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::IoError;
 use gear_core::time::EventTime;

@@ -5,7 +5,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use gear_connectors::faults::{Faults, NoFaults};
+use gear_connectors::common::faults::{Faults, NoFaults};
 use gear_connectors::formats::Error;
 use gear_connectors::internal::{
     Arena, Doubts, SKIPPED_PER_TURN, begin_record, check_times, guarded, tombstone,

@@ -1,7 +1,7 @@
 //! Reads decimal digits eight at a time (SWAR). A loop over single digits would branch on their
 //! number, which the processor cannot predict.
 
-use crate::scan::block_at;
+use crate::codecs::scan::block_at;
 
 /// A number of this many digits always fits into a `u64`.
 pub(crate) const DIGITS_THAT_FIT: usize = 19;

@@ -12,6 +12,8 @@ pub mod debezium;
 #[cfg(any(feature = "csv", feature = "json"))]
 pub(crate) mod digits;
 pub(crate) mod doubts;
+pub(crate) mod format;
+pub(crate) mod generic;
 pub(crate) mod guard;
 #[cfg(feature = "json")]
 pub(crate) mod json;
@@ -23,6 +25,7 @@ pub(crate) mod names;
 pub mod protobuf;
 #[doc(hidden)]
 pub mod refusal;
+pub(crate) mod scan;
 pub(crate) mod shape;
 #[cfg(feature = "json")]
 pub mod tombstone;

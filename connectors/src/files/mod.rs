@@ -21,7 +21,7 @@ pub use text::lines::Line;
 
 use gear_core::api::Record;
 
-use crate::format::Format;
+use crate::codecs::format::Format;
 
 /// Default size of a partition, in bytes: small enough to spread a file over tasks, large enough
 /// that the positions of all partitions fit into an epoch's record.

@@ -15,8 +15,8 @@ use std::ops::RangeInclusive;
 
 use gear_core::api::{FileInfo, Files};
 
+use crate::common::random::mix;
 use crate::fs::capabilities;
-use crate::random::mix;
 
 /// The bits of the file system's number. A machine counts its mounts, so these are different.
 const FILE_SYSTEM: u64 = 0xfff;

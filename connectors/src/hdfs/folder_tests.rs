@@ -10,9 +10,9 @@ use gear_core::protocol::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};
 
 use super::{CONTINUED_FILES_MAX, OPEN_FILES_MAX, lines_sink, sink};
+use crate::common::random::SplitMix;
 use crate::files::{FoldersSink, WRITE_BYTES, written};
 use crate::model::ModelDisk;
-use crate::random::SplitMix;
 
 const OUT: &str = "hdfs://h:1/out";
 /// More than the files that can be open.

@@ -17,7 +17,7 @@ pub fn client(
     limit: Duration,
     redirects: Policy,
 ) -> Result<Client, String> {
-    crate::tls::install_provider();
+    crate::common::tls::install_provider();
     let mut builder = Client::builder().timeout(limit).redirect(redirects);
     if let Some(path) = authority {
         let found = fs::read(path).map_err(|error| error.to_string());

@@ -19,6 +19,8 @@ pub use crate::codecs::names::{always_empty, dropped_columns, field_of, fields_w
 pub use crate::codecs::shape::Shape;
 #[cfg(feature = "json")]
 pub use crate::codecs::tombstone;
+pub use crate::common::random::{SplitMix, mix};
+pub use crate::common::runtime::Polled;
 pub use crate::files::arrivals::Arrivals;
 #[cfg(feature = "rows")]
 pub use crate::files::sink::batched::RowFiles;
@@ -31,8 +33,6 @@ pub use crate::kafka::sink::prerequisite::PrerequisiteAnswer;
 pub use crate::kit::failure::{Outage, call};
 pub use crate::kit::sink::key_collisions::{KeyCollisions, KeyedRow};
 pub use crate::kit::sink::lineage::{BatchLink, Lineage, LineagePoint, REPAIR, Replacement};
-pub use crate::random::{SplitMix, mix};
-pub use crate::runtime::Polled;
 pub use gear_core::api::record::text_of as short_text;
 
 /// Rows as values of Avro, which is how sinks stage them.
@@ -62,7 +62,7 @@ pub mod objects {
 }
 
 pub mod versioned {
-    pub use crate::versioned::{damaged, decode, decode_with_suffix, encode};
+    pub use crate::common::versioned::{damaged, decode, decode_with_suffix, encode};
 }
 
 /// The password or token in a file, without the end of its line.

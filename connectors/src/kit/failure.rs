@@ -9,8 +9,8 @@ use gear_core::common::backoff::Backoff;
 use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::time::{Duration, Time};
 
-use crate::errors::with_causes;
-use crate::runtime::{wait_until, within};
+use crate::common::errors::with_causes;
+use crate::common::runtime::{wait_until, within};
 
 /// Pauses between tries.
 const BACK_OFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));

@@ -1,5 +1,7 @@
 //! An in-memory disk that can crash, fill up and fail; the same seed gives the same behaviour.
 
+pub mod stand_ins;
+
 use std::any::Any;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use gear_core::api::{FileInfo, Files};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest};
 
+use crate::common::random::{SplitMix, mix};
 use crate::driver::Registry;
 use crate::fs::hidden::{is_below_hidden, is_skipped};
 use crate::fs::identity::{identity, of_inode};
 use crate::fs::local::{not_a_folder, occupied};
 use crate::fs::{io_error, receipts};
 use crate::kafka::model::ModelConsumers;
-use crate::random::{SplitMix, mix};
 
 mod leases;
 mod servers;
@@ -365,7 +367,7 @@ impl ModelDisk {
             IoRequest::Call { service, .. } => {
                 Err(io_error(service, "a disk is not a server", IoErrorKind::Other))
             }
-            IoRequest::Ask(question) => Err(crate::errors::misdirected(question)),
+            IoRequest::Ask(question) => Err(crate::common::errors::misdirected(question)),
         }
     }
 

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser};
-use gear_connectors::os::is_unread;
+use gear_connectors::driver::os::is_unread;
 use gear_core::common::dag::{explain_dot, explain_text};
 use gear_core::dsl::{App, Job, Settings};
 use gear_core::protocol::control::ExecutorRange;

@@ -1,6 +1,6 @@
 //! The time of the machine's clock, for records that have no time of their own.
 
-use gear_connectors::stand_ins::SimulatedClock;
+use gear_connectors::model::stand_ins::SimulatedClock;
 use gear_core::time::EventTime;
 
 use crate::runtime::drivers::clock::wall;

@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 
-use gear_connectors::faults as connectors;
+use gear_connectors::common::faults as connectors;
 use gear_core::cluster::host;
 
 use crate::large;

@@ -1,7 +1,7 @@
 //! The simulator finds bugs in the machines of a cluster. Each is found within a limited number of
 //! seeds, and the same seeds pass without it.
 
-use gear_connectors::faults::BatchFault;
+use gear_connectors::common::faults::BatchFault;
 use gear_core::cluster::host::Fault;
 use gear_sim::report::Options;
 use gear_sim::scenario;

@@ -1,6 +1,6 @@
 //! The simulator finds bugs in the engine, and the same seeds pass without them.
 
-use gear_connectors::faults;
+use gear_connectors::common::faults;
 use gear_core::cluster::host::Fault;
 use gear_sim::direct::Options;
 use gear_sim::scenario;

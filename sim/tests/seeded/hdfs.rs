@@ -1,6 +1,6 @@
 //! The simulator finds bugs in the sources and sinks for HDFS.
 
-use gear_connectors::faults;
+use gear_connectors::common::faults;
 use gear_core::cluster::host;
 use gear_sim::seeded::Bug;
 

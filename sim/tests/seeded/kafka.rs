@@ -1,7 +1,7 @@
 //! The simulator finds bugs in the sources and sinks for Kafka. Each is found within a limited
 //! number of seeds, and the same seeds pass without it.
 
-use gear_connectors::faults;
+use gear_connectors::common::faults;
 use gear_core::cluster::host;
 use gear_sim::report::Options;
 use gear_sim::scenario;

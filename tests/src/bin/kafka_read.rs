@@ -11,8 +11,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use gear_connectors::driver::os::OsFiles;
 use gear_connectors::kafka::{self, KafkaSource, Whole};
-use gear_connectors::os::OsFiles;
 use gear_core::api::source::{Advance, Source as _, SourceConnector as _, SourceContext};
 use gear_core::protocol::message::Partition;
 use gear_core::time::{Time, WallTime};

@@ -313,7 +313,7 @@ fn give_identities(room: &Room, release: &str) {
     ];
     let had =
         had.map(|(name, second, third)| (name, if release == SECOND { second } else { third }));
-    let mut files = gear_connectors::os::OsFiles::default();
+    let mut files = gear_connectors::driver::os::OsFiles::default();
     files.set_portable_identities(release != SECOND);
     for entry in fs::read_dir(room.path("gear-state/operators/log")).expect("there is a log") {
         let path = entry.expect("the log can be listed").path();

@@ -10,7 +10,7 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use gear_connectors::faults::NoFaults;
+use gear_connectors::common::faults::NoFaults;
 use gear_connectors::formats::avro::Schema;
 use gear_connectors::formats::debezium::Change;
 use gear_connectors::internal::avro::Typed;

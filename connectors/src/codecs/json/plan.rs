@@ -13,8 +13,8 @@ use hashbrown::HashTable;
 use super::template::Template;
 use super::tokens::{LITERAL_BYTES_MAX, Literal, Text, Tokens};
 use crate::codecs::names::{field_of, is_derived};
-use crate::random::mix;
-use crate::scan::block_at;
+use crate::codecs::scan::block_at;
+use crate::common::random::mix;
 
 /// The most keys that are learnt for a struct. Objects can have data as their keys.
 const KEYS_MAX: usize = 1_000;

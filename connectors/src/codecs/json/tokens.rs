@@ -6,7 +6,7 @@ use std::ops::Range;
 use gear_core::api::record::append_text;
 
 use crate::codecs::digits::{DIGITS_THAT_FIT, Digits};
-use crate::scan::{block_at, chunk, special_in_json};
+use crate::codecs::scan::{block_at, chunk, special_in_json};
 
 /// How deeply a value that is skipped may nest: one bit of a number stands for each level.
 const SKIPPED_DEPTH_MAX: u32 = u64::BITS - 1;

@@ -13,7 +13,7 @@ use serde::ser::{
 use serde_json::Error;
 
 use super::PRIVATE;
-use crate::scan::special_in_json;
+use crate::codecs::scan::special_in_json;
 
 /// Appends a value on one line. After an error, a part of it may have been appended.
 pub(super) struct Writer<'o>(pub(super) &'o mut Vec<u8>);

@@ -12,11 +12,11 @@ use gear_core::time::Time;
 use serde::{Deserialize, Serialize};
 
 use super::{is_object, migrate};
+use crate::common::random::mix;
+use crate::common::versioned;
 use crate::files::follow::discovery::GONE_FOR;
 use crate::files::follow::facts::of_path;
 use crate::fs::identity::earlier;
-use crate::random::mix;
-use crate::versioned;
 
 pub(super) const TAG: u8 = b'A';
 const VERSION: u8 = 2;

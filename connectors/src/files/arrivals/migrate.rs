@@ -1,7 +1,7 @@
 //! Reads the older version of the list of known files.
 
 use super::known::{StoredList, TAG, WHAT};
-use crate::versioned;
+use crate::common::versioned;
 
 /// Version 1 has no patterns.
 pub(super) fn from_v1(position: &[u8]) -> Result<StoredList, String> {

@@ -17,7 +17,7 @@ use super::listing::{ListingCache, Log, LogFile};
 use super::names::{Age, LogName, compressed, plain, uncompressed};
 use super::patterns::Patterns;
 use super::tail::{Tail, WasRead};
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
 use crate::files::partition::name;
 use crate::files::text::access::{bytes_at, is_written_after};
 use crate::fs::ONCE;

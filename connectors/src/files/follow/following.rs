@@ -19,7 +19,7 @@ use super::plan::{Probe, Request, Situation, Step, Warning, plan};
 use super::tail::{Next, PendingListing, Scope, Tail, TailState};
 use super::trail::{Kept, WRITTEN_BACK_WITHIN};
 use super::unchanged::check;
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
 use crate::files::text::access::{is_at, is_written_after, look};
 use crate::files::text::cursor::Cursor;
 use crate::files::text::error::{ReadError, read_error};

@@ -4,7 +4,7 @@ use gear_core::api::{FileInfo, Files};
 
 use super::listing::{ListingCache, Log, LogFile};
 use super::patterns::Patterns;
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
 use crate::files::text::cursor::Cursor;
 
 /// How many files of a log before the current one are remembered.

@@ -219,7 +219,7 @@ mod tests {
         let (mut lister, patterns) = (Lister::default(), [folder.display().to_string()]);
         let mut is_answered = || {
             lister.ask();
-            let (now, mut files) = (lister.next_due(), crate::os::OsFiles::default());
+            let (now, mut files) = (lister.next_due(), crate::driver::os::OsFiles::default());
             lister.list(&patterns, now, &mut files, &mut Warnings::default());
             lister.has_answered()
         };

@@ -16,7 +16,7 @@ use super::listing::{ListingCache, Log, LogFile};
 use super::names::{LogName, Style};
 use super::patterns::Patterns;
 use super::tail::{Next, PendingListing, Scope, Tail};
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
 use crate::fs::identity::is_among;
 
 /// How many files are compared to find the one that a partition was reading.

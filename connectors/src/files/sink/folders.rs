@@ -17,7 +17,7 @@ use gear_core::protocol::message::Pending;
 
 use super::FilesSink;
 use super::writer::{FilesWriter, Protocol, complete};
-use crate::faults::{Fault, Faults, NoFaults};
+use crate::common::faults::{Fault, Faults, NoFaults};
 use crate::files::sink::admission::Admission;
 use crate::files::sink::at_most_once::DirectFile;
 use crate::files::sink::state::{Closed, Divided, Names, Open, SinkState};

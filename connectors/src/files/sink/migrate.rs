@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use gear_core::id::Epoch;
 
 use super::state::{Closed, Divided, Names, Open, SinkState, TAG, TAG_DIVIDED, WHAT};
-use crate::versioned::decode_with_suffix;
+use crate::common::versioned::decode_with_suffix;
 
 type StateV1 = (Epoch, Names, u64, Vec<Closed>, Option<Open>);
 

@@ -12,8 +12,8 @@ use gear_core::api::sink::{SinkConnector, SinkTarget, SinkTask};
 use gear_core::effect::IoRequest;
 
 use super::{ROLL_AFTER_DEFAULT, ROLL_BYTES_DEFAULT};
-use crate::faults::{Fault, Faults, NoFaults};
-use crate::format::Format;
+use crate::codecs::format::Format;
+use crate::common::faults::{Fault, Faults, NoFaults};
 use crate::fs::output_folders::OutputFolder;
 use crate::fs::{self, capabilities, receipts};
 use crate::kit::sink::state::SinkState as BatchSinkState;

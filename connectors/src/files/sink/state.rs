@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::at_most_once::DirectFile;
 use super::{batched, migrate};
+use crate::common::versioned;
 use crate::fs::hidden::is_hidden;
 use crate::fs::{io_error, receipts};
 use crate::kit::sink::batch::BatchId;
-use crate::versioned;
 
 pub(super) const TAG: u8 = b'F';
 /// The tag of [`Divided`].

@@ -105,8 +105,8 @@ mod tests {
     use gear_core::api::source::{Advance, Source as _, SourceContext};
     use gear_core::time::Time;
 
+    use crate::driver::os::OsFiles;
     use crate::files;
-    use crate::os::OsFiles;
 
     use super::*;
 

@@ -16,7 +16,7 @@ use super::position::discovery_name;
 use super::reader::FilesReader;
 use super::reconcile::reconcile;
 use super::start::name_at_start;
-use crate::faults::{Faults, NoFaults};
+use crate::common::faults::{Faults, NoFaults};
 use crate::files::SPLIT_BYTES_DEFAULT;
 use crate::files::arrivals::{Arrivals, is_object};
 use crate::files::follow::discovery::DiscoveredFiles;

@@ -11,7 +11,7 @@ use gear_core::effect::{IoError, IoErrorKind};
 
 use super::part::Part;
 use super::parts::Parts;
-use crate::faults::Faults;
+use crate::common::faults::Faults;
 use crate::files::follow::fingerprint::TAIL_BYTES;
 use crate::files::follow::following::Fill;
 use crate::files::follow::names::uncompressed;

@@ -10,7 +10,7 @@ use gear_core::time::Time;
 
 use super::part::Part;
 use super::split::Split;
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
 use crate::files::FOLLOWED_FILES_KEPT;
 use crate::files::arrivals::{Arrivals, is_object};
 use crate::files::follow::discovery::{DiscoveredFiles, GONE_FOR, New};

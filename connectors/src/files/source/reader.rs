@@ -21,7 +21,7 @@ use super::parts::Parts;
 use super::portable;
 use super::probe::{self, Prober, Sampled, TakeSample};
 use super::schedule::Scheduler;
-use crate::faults::{Fault, Faults, NoFaults};
+use crate::common::faults::{Fault, Faults, NoFaults};
 use crate::files::arrivals::Arrivals;
 use crate::files::text::cursor::Cursor;
 use crate::files::text::error::ReadError;

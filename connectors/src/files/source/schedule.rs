@@ -10,7 +10,7 @@ use super::part::Part;
 use super::parts::Parts;
 use super::short_reads::ShortReads;
 use super::turn::Turn;
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
 use crate::files::follow::following::Fill;
 use crate::files::follow::lister::Lister;
 use crate::files::follow::tail::TailState;

@@ -8,7 +8,7 @@ use gear_core::api::record::Record;
 
 use super::utf8::text_of;
 use crate::codecs::END_MARK;
-use crate::scan::line_end;
+use crate::codecs::scan::line_end;
 
 thread_local! {
     /// The addresses of the buffers whose lines the sources of this thread are giving, each with a

@@ -2,7 +2,7 @@
 //! quoted line breaks. The text comes in pieces of any size.
 
 use crate::codecs::END_MARK;
-use crate::scan::any_of;
+use crate::codecs::scan::any_of;
 
 /// How deeply the values of a record may nest, as in the decoder of JSON.
 const DEPTH_MAX: usize = 128;

@@ -3,7 +3,7 @@
 
 use super::records::Dialect;
 use crate::codecs::END_MARK;
-use crate::scan::{bitmask_of, chunk};
+use crate::codecs::scan::{bitmask_of, chunk};
 
 /// Tells which bytes are inside of quotes, by counting these. That is right if each quote opens a
 /// field, closes it or is doubled. Its fields say what the last byte of the block before was.

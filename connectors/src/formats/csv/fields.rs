@@ -16,8 +16,8 @@ use super::{Style, texts};
 use crate::codecs::doubts::note_bare_time;
 use crate::codecs::lending::Lender;
 use crate::codecs::reason;
+use crate::codecs::scan::any_of;
 use crate::codecs::shape::Stop;
-use crate::scan::any_of;
 
 /// The fields that a type has not taken yet.
 pub(super) struct RowFields<'r, 'de> {

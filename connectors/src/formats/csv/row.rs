@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use super::FIELDS_MAX;
+use crate::codecs::scan::{any_of, delimiters};
 pub(super) use crate::files::text::records::Dialect;
-use crate::scan::{any_of, delimiters};
 
 /// Room for this many fields spares a new row most of its growth.
 const FIELDS_USUAL: usize = 16;

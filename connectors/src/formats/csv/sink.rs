@@ -9,10 +9,10 @@ use serde::ser::Error as _;
 use super::row::Row;
 use super::writer::{Refusal, Writer, or_panic};
 use super::{Rows, Style};
+use crate::codecs::format::Format;
 use crate::files::FilesSink;
 use crate::files::text::header::{self, Header};
 use crate::files::text::records::Framing;
-use crate::format::Format;
 
 /// Writes files of CSV to `folder`. Each begins with a header, and its name ends with `.csv`.
 ///

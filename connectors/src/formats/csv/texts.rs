@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::Style;
 use super::row::{Dialect, Row};
 use crate::codecs::HINT;
-use crate::scan::any_of;
+use crate::codecs::scan::any_of;
 
 /// With this in front of it, a spreadsheet takes a field for text.
 const GUARD: &str = "'";

@@ -16,9 +16,9 @@ use crate::codecs::cells::{Cell, Selection, Unusual};
 use crate::codecs::digits::{DIGITS_THAT_FIT, Digits};
 use crate::codecs::doubts::note_bare_time;
 use crate::codecs::lending::Lender;
+use crate::codecs::scan::{any_of, bitmask_of, chunk};
 use crate::codecs::shape::Shape;
 use crate::files::text::rows::Quotes;
-use crate::scan::{any_of, bitmask_of, chunk};
 
 /// What the rows of a file have in common with one that the type has accepted.
 #[derive(Clone)]

@@ -14,11 +14,11 @@ use super::client::{Hdfs, Pending, Tell, retry};
 use super::error::Fault;
 use super::location::Location;
 use super::{AHEAD_BYTES, BLOCK_MAX, OPEN_READS_MAX};
+use crate::common::random::mix;
 use crate::fs::hidden::{is_below_hidden, is_skipped};
 use crate::fs::io_error;
 use crate::fs::local::{LISTED_FILES_MAX, too_many_files};
 use crate::fs::output_folders;
-use crate::random::mix;
 
 /// How long the status of a file is cached, so that a large file does not need a call for each
 /// chunk.

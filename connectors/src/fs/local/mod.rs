@@ -15,12 +15,12 @@ use gear_core::time::WallTime;
 use rustix::fs::{major, minor};
 use rustix::io::Errno;
 
+use crate::common::random::mix;
 use crate::fs::ONCE;
 use crate::fs::durable::{self, SHARED_FOLDER};
 use crate::fs::identity;
 use crate::fs::io_error;
 use crate::fs::stale_copies::Continued;
-use crate::random::mix;
 
 mod claims;
 pub(crate) mod find;
@@ -468,8 +468,8 @@ impl IoPerformer {
                 }
                 result.map_err(|error| failed("standard output", &error))
             }
-            IoRequest::Call { service, .. } => Err(crate::errors::missing(service)),
-            IoRequest::Ask(question) => Err(crate::errors::misdirected(question)),
+            IoRequest::Call { service, .. } => Err(crate::common::errors::missing(service)),
+            IoRequest::Ask(question) => Err(crate::common::errors::misdirected(question)),
         }
     }
 

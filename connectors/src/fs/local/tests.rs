@@ -279,7 +279,7 @@ fn only_the_file_source_sees_portable_identities() {
     let path = text(folder.path(), "log");
     fs::write(&path, "a\nb\n").unwrap();
     let metadata = fs::metadata(&path).unwrap();
-    let mut files = crate::schemes::AnyFiles::new(|_| {});
+    let mut files = crate::driver::schemes::AnyFiles::new(|_| {});
     let connector = crate::files::source([path.as_str()]);
     let partition = Partition::new(&connector.partitions(&mut files).unwrap()[0]);
     let mut reader = connector.source();

@@ -10,8 +10,8 @@ use object_store::path::Path;
 use object_store::{Error, ObjectStore};
 
 use super::{AZURE, Cloud, GCS, S3, WITHHELD_VARIABLES, clients, describe, is_too_large};
+use crate::common::runtime;
 use crate::fs::io_error;
-use crate::runtime;
 
 /// The clients of the process, by bucket and timeout. A job names few buckets.
 type Clients = BTreeMap<(String, Option<Duration>), Bucket>;

@@ -30,7 +30,7 @@ pub fn retries() -> RetryConfig {
 /// What all clouds have in common. `$timeout` counts unless the variable `$variable` is set.
 macro_rules! build {
     ($builder:expr, $key:ty, $url:expr, $timeout:expr, $variable:literal) => {{
-        crate::tls::install_provider();
+        crate::common::tls::install_provider();
         let mut builder = $builder.with_url($url).with_retry(retries());
         if let Some(timeout) = $timeout.filter(|_| std::env::var_os($variable).is_none()) {
             let key = <$key>::Client(ClientConfigKey::Timeout);

@@ -1,6 +1,6 @@
 //! What the errors of object stores mean. Their client gives most of them only as text.
 
-use crate::errors::with_causes;
+use crate::common::errors::with_causes;
 
 /// True if a store reports a conflict with another request, such as one that is just creating or
 /// deleting the same object. Whether the object will exist is then unknown, although the client

@@ -13,10 +13,10 @@ use tokio::task::JoinHandle;
 
 use super::bucket::{Bucket, failed};
 use super::listing::{find, info};
+use crate::common::runtime;
 use crate::fs::local::{LISTED_FILES_MAX, too_many_files};
 use crate::fs::output_folders;
 use crate::fs::{Tell, io_error};
-use crate::runtime;
 
 /// How long a call waits for a new request. The task's thread does nothing else meanwhile.
 const PATIENCE: Duration = Duration::from_millis(500);

@@ -10,9 +10,9 @@ use object_store::path::Path;
 use object_store::{Error, ObjectMeta, ObjectStoreExt as _};
 
 use super::bucket::Bucket;
+use crate::common::random::mix;
 use crate::fs::hidden::{is_below_hidden, is_skipped};
 use crate::fs::local::LISTED_FILES_MAX;
-use crate::random::mix;
 
 /// The keys in a page of S3.
 const PAGE_KEYS: usize = 1_000;

@@ -14,8 +14,8 @@ use object_store::{Error, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload}
 use super::bucket::{Bucket, failed, path_of, split};
 use super::errors::without_advice;
 use super::{AZURE, GCS, S3, is_undecided};
+use crate::common::runtime;
 use crate::fs::io_error;
-use crate::runtime;
 
 /// The limit for one upload. A file of 128 MiB needs half a megabyte a second then.
 pub const TIMEOUT: Option<Duration> = Some(Duration::from_secs(300));

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use gear_core::effect::{IoError, IoErrorKind};
 
 use super::{ModelCluster, ModelRecord, State};
+use crate::common::random::SplitMix;
 use crate::kafka::error::KafkaError;
 use crate::kafka::sink::{Command, Described, Mark, Records, Reply, Session, decode, encode};
-use crate::random::SplitMix;
 
 /// The state of all transactions.
 #[derive(Debug, Default)]

@@ -6,13 +6,13 @@ use gear_core::api::driver::{Client, Driver};
 use gear_core::common::collect::CollectMap;
 
 use super::{ModelCluster, State, unreachable};
+use crate::common::random::SplitMix;
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::{
     Batch, CONSUMERS, Consumer, Consumers, Entry, Event, Fetch, FoundOffset, OffsetSpec, Parts,
     Request, TopicPartition,
 };
 use crate::kafka::settings::ClientSettings;
-use crate::random::SplitMix;
 
 /// How many records a batch may have.
 const BATCH_RECORDS_MAX: u64 = 5;

@@ -45,7 +45,7 @@ pub use segment::{Outgoing, Records, Stored};
 pub use topic::{Described, TopicSettings};
 
 use super::settings::{ClientSettings, SettingError};
-use crate::faults::{Faults, NoFaults};
+use crate::common::faults::{Faults, NoFaults};
 
 /// Default size, in bytes, of a segment: the records that are stored, sent and fetched together.
 pub const SEGMENT_BYTES: usize = crate::kit::sink::batches::SEGMENT_BYTES;

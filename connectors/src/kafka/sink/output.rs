@@ -8,7 +8,7 @@ use gear_core::time::Time;
 
 use super::mark::{Mark, SinkProgress};
 use super::state::{IdState, SinkState, StateWriter};
-use crate::segment::Segment;
+use crate::common::segment::Segment;
 
 /// The output of a task in one epoch.
 #[derive(Clone, Debug)]

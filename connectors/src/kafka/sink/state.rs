@@ -3,7 +3,7 @@
 use gear_core::protocol::message::Pending;
 use serde::{Deserialize, Serialize};
 
-use crate::versioned;
+use crate::common::versioned;
 
 const TAG: u8 = b'K';
 const VERSION: u8 = 2;

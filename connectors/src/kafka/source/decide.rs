@@ -2,7 +2,7 @@
 
 use super::position::{Fingerprint, Progress};
 use super::{Start, WhenGone};
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
 use crate::kafka::port::{NO_TIMESTAMP, TopicPartition};
 
 /// What the task knows of a partition when it asks for the offsets of its log.

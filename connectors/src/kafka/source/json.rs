@@ -18,7 +18,7 @@ use crate::codecs::doubts::{begin_record, check_times};
 use crate::codecs::guard::{SKIPPED_PER_TURN, guarded};
 use crate::codecs::lending::{Arena, Decodable, Lender};
 use crate::codecs::tombstone;
-use crate::faults::{Faults, NoFaults};
+use crate::common::faults::{Faults, NoFaults};
 use crate::formats::json;
 use crate::forward;
 

@@ -1,7 +1,7 @@
 //! Reads the older versions of a saved position.
 
 use super::position::{Saved, TAG};
-use crate::versioned;
+use crate::common::versioned;
 
 /// Version 1 has neither the id of the cluster nor that of the topic.
 pub(super) fn from_v1(what: &str, bytes: &[u8]) -> Result<Saved, String> {

@@ -35,7 +35,7 @@ pub use shape::{Bytes, Shape, Text, Whole};
 use super::error::KafkaError;
 use super::port::{CONSUMERS, Consumers};
 use super::settings::{ClientSettings, SettingError};
-use crate::faults::{Faults, NoFaults};
+use crate::common::faults::{Faults, NoFaults};
 
 /// Default interval at which the source looks for new partitions. People add partitions by hand, a
 /// few times a year.

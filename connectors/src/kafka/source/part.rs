@@ -6,7 +6,7 @@ use gear_core::time::Time;
 use super::REPORT_EVERY_MS;
 use super::decide::{Bounds, LastKnown};
 use super::position::{Fingerprint, PartitionName, Position, Progress, Saved};
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::{Fetch, FoundOffset, TopicPartition};
 

@@ -5,8 +5,8 @@ use gear_core::protocol::message::Partition;
 use serde::{Deserialize, Serialize};
 
 use super::migrate;
+use crate::common::versioned;
 use crate::kafka::port::TopicPartition;
-use crate::versioned;
 
 /// The first byte of a saved position.
 pub(super) const TAG: u8 = b'K';

@@ -10,11 +10,11 @@ use gear_core::api::Owned;
 use gear_core::id::Epoch;
 
 use super::{PATIENCE, assert_once};
+use crate::common::random::mix;
+use crate::common::runtime::{wait_until, within};
 use crate::kit::call;
 use crate::kit::sink::batch::BatchId;
 use crate::kit::{Batch, Failure, Known, Writer};
-use crate::random::mix;
-use crate::runtime::{wait_until, within};
 
 /// Records of a usual batch, and of a large one.
 const RECORDS: u64 = 10;

@@ -13,9 +13,9 @@ use gear_core::id::Epoch;
 use gear_core::time::{Time, WallTime};
 
 use super::{PATIENCE, assert_once};
+use crate::common::runtime::within;
 use crate::kit::call;
 use crate::kit::{KitReader, Reader, source};
-use crate::runtime::within;
 
 /// The records between two steps of the test. More than a reader pushes in one time slice.
 const RECORDS: u64 = 1_500;

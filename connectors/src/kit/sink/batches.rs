@@ -19,11 +19,11 @@ use super::batch::{BatchId, DeliveryCommand, DeliveryReply, Known};
 use super::lineage::{ExpectedTable, Lineage, REPAIR, TableCheck};
 use super::staged::{DeliveryState, StagedBatch};
 use super::state::{SavedBatch, SinkState, WHAT};
-use crate::faults::{BatchFault, Faults};
+use crate::common::faults::{BatchFault, Faults};
+use crate::common::random::mix;
+use crate::common::segment::Segment;
+use crate::common::versioned;
 use crate::kit::Outage;
-use crate::random::mix;
-use crate::segment::Segment;
-use crate::versioned;
 
 /// The size, in bytes, of a segment: the records that are stored, sent and fetched together.
 /// Each segment is a synced file in the checkpoint store, so it should be large, but only a small

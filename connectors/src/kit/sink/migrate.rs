@@ -6,7 +6,7 @@ use gear_core::id::Epoch;
 use super::batch::BatchId;
 use super::lineage::{BatchLink, Lineage};
 use super::state::{SavedBatch, SinkState, TAG, WHAT};
-use crate::versioned;
+use crate::common::versioned;
 
 type BatchV1 = (Option<BatchId>, Option<Vec<u8>>, u32);
 type StateV1 = (Epoch, String, Vec<u8>, u32, Vec<BatchV1>);

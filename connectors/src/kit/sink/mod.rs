@@ -23,7 +23,7 @@ use gear_core::effect::IoError;
 use gear_core::id::{Epoch, Token};
 
 use super::{Failure, Refused};
-use crate::faults::{Faults, NoFaults};
+use crate::common::faults::{Faults, NoFaults};
 use batch::{Batch, DeliveryCommand, DeliveryReply, Known};
 use batches::{BatchSettings, LineageOptions, OpenBatches};
 use lineage::{LineagePoint, TableCheck, earlier_rows, missed_changes};

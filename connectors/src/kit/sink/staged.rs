@@ -7,7 +7,7 @@ use gear_core::time::Time;
 
 use super::batch::{BatchId, DeliveryCommand};
 use super::lineage::BatchLink;
-use crate::segment::{Segment, sizes};
+use crate::common::segment::{Segment, sizes};
 
 /// A batch that has not been delivered.
 #[derive(Debug, Default)]

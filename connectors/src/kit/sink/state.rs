@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::batch::BatchId;
 use super::lineage::{BatchLink, Lineage};
 use super::migrate;
-use crate::versioned;
+use crate::common::versioned;
 
 pub(crate) const TAG: u8 = b'B';
 const VERSION: u8 = 4;

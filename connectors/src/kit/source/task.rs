@@ -17,9 +17,9 @@ use super::Reader;
 use super::output::{Output, ReadItem, ReadQueue, SharedQueue};
 use super::reporter::Reporter;
 use super::state::QueuedState;
+use crate::common::runtime::Polled;
+use crate::common::versioned;
 use crate::kit::{Failure, Outage};
-use crate::runtime::Polled;
-use crate::versioned;
 
 const TAG: u8 = b'R';
 const VERSION: u8 = 1;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gear_connectors::os::OsFiles;
+use gear_connectors::driver::os::OsFiles;
 use gear_core::effect::{StoreReply, StoreRequest};
 use gear_net::clock::SystemClock;
 use gear_net::{Drivers, Platform, Store};

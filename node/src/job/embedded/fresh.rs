@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
+use gear_connectors::driver::schemes::{AnyFiles, AnyPerformer};
 use gear_connectors::files;
-use gear_connectors::schemes::{AnyFiles, AnyPerformer};
 use gear_core::dataplane::checkpoint::history::Records;
 use gear_core::dataplane::checkpoint::record::{
     EpochRecord, FOLDER, Identity, Record, number_of, object_name,

@@ -24,7 +24,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use gear_connectors::driver::Registry;
-use gear_connectors::schemes::AnyFiles;
+use gear_connectors::driver::schemes::AnyFiles;
 use gear_core::api::files::Files;
 use gear_core::api::sink::SinkTarget;
 use gear_core::app::{

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use gear_connectors::schemes::{AnyFiles, capabilities};
+use gear_connectors::driver::schemes::{AnyFiles, capabilities};
 use gear_core::api::files::{FileInfo, FileTimes, Files};
 use gear_core::dataplane::executor::{Program, TurnWatch};
 use gear_core::dataplane::flow::chain::push::{self, Guard, Pause};

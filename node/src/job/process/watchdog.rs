@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::{Sender, channel};
 
-use gear_connectors::schemes::AnyFiles;
+use gear_connectors::driver::schemes::AnyFiles;
 use gear_core::cluster::host::PulseProcess;
 use gear_core::protocol::control::{Address, Reason};
 use gear_net::clock::SystemClock;

@@ -7,7 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
-use gear_connectors::stand_ins::{JobPanic, RefusedRecords, Replacing, SimulatedClock, StandIns};
+use gear_connectors::model::stand_ins::{
+    JobPanic, RefusedRecords, Replacing, SimulatedClock, StandIns,
+};
 use gear_core::api::{self, Driver};
 use gear_core::app::{AppMaster, Outcome, Stage};
 use gear_core::common::backoff::Backoff;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use gear_connectors::stand_ins::output_lines;
+use gear_connectors::model::stand_ins::output_lines;
 use gear_core::api::Owned;
 use gear_core::dsl::SinkInfo;
 

@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
 use std::sync::{Arc, Mutex, Once, PoisonError};
 
 use gear_connectors::formats::refusal::is_refusal;
-use gear_connectors::stand_ins::note_panic;
+use gear_connectors::model::stand_ins::note_panic;
 use gear_core::dataplane::flow::chain::push::{Guard, Pause};
 use gear_core::effect::Level;
 use gear_core::id::TaskId;

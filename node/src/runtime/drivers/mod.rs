@@ -11,8 +11,8 @@ pub(crate) mod transport;
 use std::sync::Arc;
 
 use gear_connectors::driver::Registry;
-use gear_connectors::schemes::{AnyFiles, IoEnd, IoThreads};
-use gear_connectors::services::Answer;
+use gear_connectors::driver::schemes::{AnyFiles, IoEnd, IoThreads};
+use gear_connectors::driver::services::Answer;
 use gear_core::cluster::host::process::{DiskReply, DiskRequest};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, Notice, StoreReply, StoreRequest};
 use gear_core::id::TaskId;

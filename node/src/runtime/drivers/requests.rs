@@ -11,8 +11,8 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock, mpsc};
 use std::task::Poll;
 
-use gear_connectors::services::Answer;
-use gear_connectors::stand_ins::JobPanic;
+use gear_connectors::driver::services::Answer;
+use gear_connectors::model::stand_ins::JobPanic;
 use gear_core::dataplane::flow::chain::push::guarded;
 use gear_core::effect::{Answering, IoError, Question};
 use gear_core::id::TaskId;

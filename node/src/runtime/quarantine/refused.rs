@@ -249,7 +249,7 @@ fn line_of(path: &str, mut content: &[u8], position: &str, files: &mut dyn Files
 
 #[cfg(test)]
 mod tests {
-    use gear_connectors::schemes::AnyFiles;
+    use gear_connectors::driver::schemes::AnyFiles;
     use gear_core::api::{Record, Ref};
 
     use super::*;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use gear_connectors::driver::services;
 use gear_connectors::kafka::model::{ModelCluster, ModelConsumers, ModelProducers, ProducerFaults};
 use gear_connectors::kafka::sink::{Command, Mark, decode};
 use gear_connectors::model::ModelDisk;
-use gear_connectors::services;
 use gear_core::effect::IoError;
 use gear_core::id::{AppId, Epoch};
 

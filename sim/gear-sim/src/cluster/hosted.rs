@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use gear_connectors::stand_ins::SimulatedClock;
+use gear_connectors::model::stand_ins::SimulatedClock;
 use gear_core::api::Files;
 use gear_core::api::files::NoFiles;
 use gear_core::cluster::host::process::{ProcessEffect, ProcessInput};

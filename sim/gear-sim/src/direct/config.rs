@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use gear_connectors::faults::Faults;
+use gear_connectors::common::faults::Faults;
 use gear_core::app::Guarantee;
 use gear_core::clock::Watermarks;
 use gear_core::time::{Duration, Time};

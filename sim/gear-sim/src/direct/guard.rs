@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Once};
 
-use gear_connectors::stand_ins::{JobPanic, note_panic};
+use gear_connectors::model::stand_ins::{JobPanic, note_panic};
 use gear_core::dataplane::flow::chain::push::Guard;
 use gear_core::request::BlockingRanges;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use gear_connectors::driver::services;
 use gear_connectors::kafka::model::ProducerFaults;
 use gear_connectors::model::ModelDisk;
-use gear_connectors::services;
 use gear_core::app::{EarlierRuns, Failure, NextRun, Outcome, RerunRefusal};
 use gear_core::cluster::host::Faults;
 use gear_core::dataplane::checkpoint::record::{FOLDER, Record, number_of};

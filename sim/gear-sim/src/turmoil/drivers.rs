@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use gear_connectors::stand_ins::SimulatedClock;
+use gear_connectors::model::stand_ins::SimulatedClock;
 use gear_core::api::{FileInfo, Files};
 use gear_core::cluster::host::process::{DiskReply, DiskRequest};
 use gear_core::effect::{IoError, IoErrorKind, IoRequest, Question, StoreReply, StoreRequest};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
-use gear_connectors::stand_ins::{RefusedRecord, warn_in_test};
+use gear_connectors::model::stand_ins::{RefusedRecord, warn_in_test};
 use gear_core::dsl::SinkInfo;
 
 use super::drill::Drill;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use gear_connectors::model::ModelDisk;
-use gear_connectors::stand_ins::output_lines;
+use gear_connectors::model::stand_ins::output_lines;
 use gear_core::common::escape::one_line;
 use gear_core::dataplane::task::decode_quarantine;
 use gear_core::dsl::{Content, Job};

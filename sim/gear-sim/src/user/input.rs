@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
-use gear_connectors::stand_ins::StandIns;
+use gear_connectors::model::stand_ins::StandIns;
 use gear_core::common::escape::one_line;
 use gear_core::dataplane::stand_in::ErasedType;
 

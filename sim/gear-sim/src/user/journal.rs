@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use gear_connectors::stand_ins::RefusedRecords;
+use gear_connectors::model::stand_ins::RefusedRecords;
 use gear_core::api::process::Timer;
 use gear_core::dataplane::flow::outputs::observer::{self, Observation, Observer, observe_tasks};
 use gear_core::dsl::Job;

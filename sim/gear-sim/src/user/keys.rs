@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use gear_connectors::model::ModelDisk;
-use gear_connectors::stand_ins::SimulatedClock;
+use gear_connectors::model::stand_ins::SimulatedClock;
 use gear_core::dsl::{Content, Job, ModelOp};
 use gear_core::time::EventTime;
 

@@ -40,7 +40,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use gear_connectors::model::ModelDisk;
-use gear_connectors::stand_ins::StandIns;
+use gear_connectors::model::stand_ins::StandIns;
 use gear_core::app::Guarantee;
 use gear_core::dsl::App;
 use gear_core::time::Duration;

@@ -3,7 +3,7 @@
 //! Operators without state are fused with their neighbours, so no journal shows them. The reference
 //! model calls each by itself.
 
-use gear_connectors::stand_ins::SimulatedClock;
+use gear_connectors::model::stand_ins::SimulatedClock;
 use gear_core::dsl::{Content, Job};
 use gear_core::time::WallTime;
 use xxhash_rust::xxh3::xxh3_64;

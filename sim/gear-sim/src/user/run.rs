@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use gear_connectors::stand_ins::SimulatedClock;
+use gear_connectors::model::stand_ins::SimulatedClock;
 use gear_core::time::Duration;
 
 use super::drill::Drill;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
-use gear_connectors::stand_ins::output_records;
+use gear_connectors::model::stand_ins::output_records;
 use gear_core::api::Owned;
 use gear_core::common::escape::one_line;
 use gear_core::dataplane::stand_in::{ErasedType, Recording};

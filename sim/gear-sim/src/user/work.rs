@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use gear_connectors::model::ModelDisk;
-use gear_connectors::stand_ins::{Replacing, SimulatedClock, StandIns, output_lines};
+use gear_connectors::model::stand_ins::{Replacing, SimulatedClock, StandIns, output_lines};
 use gear_core::app::Guarantee;
 use gear_core::app::capture::Capture;
 use gear_core::common::dag::Partitioner;

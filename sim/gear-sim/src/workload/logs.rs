@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use gear_connectors::faults::Faults;
+use gear_connectors::common::faults::Faults;
 use gear_connectors::files;
 use gear_connectors::model::ModelDisk;
 use gear_core::clock::Watermarks;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gear_connectors::faults::Faults;
+use gear_connectors::common::faults::Faults;
 use gear_connectors::kafka::model::{Log, ModelCluster, ModelRecord};
 use gear_connectors::kafka::sink::SEGMENT_BYTES;
 use gear_connectors::kafka::{self, TopicPartition, WhenGone, read_up_to};

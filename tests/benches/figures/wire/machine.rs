@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write as _};
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
-use gear_connectors::os::OsFiles;
+use gear_connectors::driver::os::OsFiles;
 use gear_core::cluster::host::process::{DiskReply, DiskRequest};
 use gear_core::effect::{IoError, IoRequest, StoreReply, StoreRequest};
 use gear_core::id::TaskId;

@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use gear_connectors::os::OsFiles;
+use gear_connectors::driver::os::OsFiles;
 use gear_core::app::{AppPlan, Placement, plan_job};
 use gear_core::cluster::host::process::Process;
 use gear_core::cluster::host::{AppConfig, AppProcess, ExecutorConfig, ExecutorProcess, NoFaults};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
 
+use gear_connectors::driver::os::OsFiles;
 use gear_connectors::kafka::{Start, WhenGone};
-use gear_connectors::os::OsFiles;
 use gear_core::api::source::{Advance, Partition, ReadOrder, SourceContext};
 use gear_core::api::{Record, Source as _, SourceConnector as _};
 use gear_core::effect::IoErrorKind;

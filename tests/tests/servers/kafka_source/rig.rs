@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use gear_connectors::driver::os::OsFiles;
 use gear_connectors::kafka::{self, KafkaReader, KafkaSource, Message, Whole};
-use gear_connectors::os::OsFiles;
 use gear_core::api::source::{
     Advance, ReadOrder, Source as _, SourceConnector as _, SourceContext,
 };

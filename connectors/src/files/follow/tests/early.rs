@@ -10,11 +10,11 @@ use gear_core::effect::{IoError, IoErrorKind};
 use gear_core::protocol::message::Partition;
 
 use super::rotation::{LOG, lines, more, start};
+use crate::driver::os::OsFiles;
 use crate::files::source::tests::reading::{Read, cx, line, new, pass, saved, text};
 use crate::files::text::tests::decoded::gzip;
 use crate::files::{FilesReader, FilesSource, source};
 use crate::model::ModelDisk;
-use crate::os::OsFiles;
 
 #[test]
 fn a_log_that_is_found_between_two_of_its_files_is_read_once() {

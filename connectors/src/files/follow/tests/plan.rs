@@ -6,7 +6,7 @@ use gear_core::api::Files as _;
 use gear_core::time::{Duration, Time};
 
 use super::rotation::LOG;
-use crate::faults::NoFaults;
+use crate::common::faults::NoFaults;
 use crate::files::follow::listing::ListingCache;
 use crate::files::follow::patterns::Patterns;
 use crate::files::follow::plan::{Probe, Request, Situation, Step, plan};

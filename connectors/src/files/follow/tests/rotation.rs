@@ -6,7 +6,7 @@ use gear_core::api::source::{Source, SourceConnector};
 use gear_core::protocol::message::Partition;
 use proptest::prelude::*;
 
-use crate::faults::{Fault, Faults, NoFaults};
+use crate::common::faults::{Fault, Faults, NoFaults};
 use crate::files::source::tests::reading::{Read, cx, line, new, pass, read, saved, text};
 use crate::files::text::decoded::Coded;
 use crate::files::text::records::Framing;

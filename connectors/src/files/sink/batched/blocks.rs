@@ -7,7 +7,7 @@
 use gear_core::api::sink::{SinkContext, Waiting};
 
 use super::layout;
-use crate::faults::Faults;
+use crate::common::faults::Faults;
 use crate::kit::sink::batches::OpenBatches;
 
 /// A block ends with this many rows. Each block is a page, and short pages compress worse.

@@ -10,9 +10,9 @@ use std::io::Write as _;
 use serde::{Deserialize, Serialize};
 
 use super::rows;
+use crate::common::versioned;
 use crate::files::sink::state::Names;
 use crate::kit::Batch;
-use crate::versioned;
 
 const TAG: u8 = b'W';
 const VERSION: u8 = 1;

@@ -7,7 +7,7 @@ use super::{BlockEncoder, Compression, NO_PARQUET};
 pub(crate) use crate::codecs::avro::plan::Plan;
 use crate::codecs::avro::typed::Typed;
 use crate::codecs::avro::value;
-use crate::versioned;
+use crate::common::versioned;
 
 /// What the package `gear-parquet` does for the sink. An error is a text for the user.
 #[allow(clippy::missing_errors_doc, reason = "the trait says it for all methods")]

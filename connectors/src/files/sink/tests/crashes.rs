@@ -12,9 +12,9 @@ use gear_core::protocol::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};
 use proptest::prelude::*;
 
+use crate::common::random::SplitMix;
 use crate::files::{FilesSink, FoldersSink, WRITE_BYTES, lines_sink, sink, written};
 use crate::model::ModelDisk;
-use crate::random::SplitMix;
 
 pub(super) const META: Meta = Meta { at: EventTime::MIN, partition: 0 };
 

@@ -9,13 +9,13 @@ use gear_core::time::{Time, WallTime};
 use proptest::prelude::*;
 
 use super::crashes::{META, alone, perform, visible};
+use crate::driver::os::OsFiles;
 use crate::files::sink::admission::Admission;
 use crate::files::sink::state::Names;
 use crate::files::{FOLDERS_MAX, Folder, FoldersSink, lines_sink, sink};
 use crate::fs::hidden::is_hidden;
 use crate::fs::local;
 use crate::model::ModelDisk;
-use crate::os::OsFiles;
 
 /// Writes keys in the only epoch of a task. The requests stay in the queue.
 fn run(connector: &FoldersSink<String>, keys: &[&str], files: &mut dyn Files) -> IoQueue {

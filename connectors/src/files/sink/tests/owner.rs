@@ -8,11 +8,11 @@ use gear_core::id::{Attempt, Epoch};
 use gear_core::protocol::message::Pending;
 use gear_core::time::{EventTime, Time, WallTime};
 
-use crate::faults::{Fault, Faults, NoFaults};
+use crate::common::faults::{Fault, Faults, NoFaults};
+use crate::driver::os::OsFiles;
 use crate::files::{FilesSink, FilesWriter, lines_sink};
 use crate::fs::local::Claims;
 use crate::model::ModelDisk;
-use crate::os::OsFiles;
 
 struct InheritOpenFiles;
 struct ShareFolder;

@@ -9,12 +9,12 @@ use proptest::prelude::*;
 
 use super::probe::{Counted, probe};
 use super::reading::{ComesAndGoes, cx, new, saved};
+use crate::common::random::SplitMix;
 use crate::files::follow::tests::rotation::start;
 use crate::files::partition::parse;
 use crate::files::text::tests::decoded::gzip;
 use crate::files::{FilesReader, source};
 use crate::model::ModelDisk;
-use crate::random::SplitMix;
 
 /// Lines of a kibibyte that have the name of their file and their number, and compress badly.
 fn long_lines(file: usize, count: usize) -> String {

@@ -6,12 +6,12 @@ use gear_core::dataplane::flow::chain::push::Meta;
 use gear_core::effect::IoError;
 
 use super::reading::{ComesAndGoes, cx, new, read, saved, text};
+use crate::common::random::SplitMix;
 use crate::files::follow::tests::rotation::{LOG, Rotation, lines, more, start};
 use crate::files::text::tests::decoded::{bzip2, gzip, zstd};
 use crate::files::{FilesReader, FilesSource, source};
 use crate::fs::ONCE;
 use crate::model::ModelDisk;
-use crate::random::SplitMix;
 
 /// Takes the same number of records from each place.
 struct Taken {

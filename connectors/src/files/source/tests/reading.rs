@@ -9,11 +9,11 @@ use gear_core::protocol::message::Partition;
 use gear_core::time::{Time, WallTime};
 use proptest::prelude::*;
 
+use crate::common::random::SplitMix;
 use crate::files::{
     CHUNK_BYTES, FOLLOW_POLL, FilesSource, UNAVAILABLE_NOTICE_EVERY, bytes_source, source,
 };
 use crate::model::ModelDisk;
-use crate::random::SplitMix;
 
 const PATH: &str = "in/a#b.txt";
 

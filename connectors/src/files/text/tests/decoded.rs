@@ -6,12 +6,12 @@ use gear_core::api::Record;
 use gear_core::api::source::{Advance, Source, SourceConnector};
 use gear_core::protocol::message::Partition;
 
+use crate::common::random::SplitMix;
 use crate::files::source::tests::reading::{ComesAndGoes, Read, cx, line, new, read, saved, text};
 use crate::files::text::decoded::Coded;
 use crate::files::text::records::Framing;
 use crate::files::{Encoding, bytes_source, source};
 use crate::model::ModelDisk;
-use crate::random::SplitMix;
 
 const PATH: &str = "in/a";
 

@@ -4,10 +4,10 @@ use std::io::Write as _;
 
 use gear_core::api::source::{Advance, Source, SourceConnector};
 
+use crate::driver::os::OsFiles;
 use crate::files::source::tests::reading::{Read, cx, line, new, read, saved, text};
 use crate::files::{Encoding, FilesSource, source};
 use crate::model::ModelDisk;
-use crate::os::OsFiles;
 
 fn disk(files: &[(&str, &[u8])]) -> ModelDisk {
     let mut disk = ModelDisk::new(0);

@@ -3,10 +3,10 @@
 use gear_core::api::source::{Advance, Source, SourceConnector};
 use proptest::prelude::*;
 
+use crate::common::random::SplitMix;
 use crate::files::source::tests::reading::{ComesAndGoes, cx, new, text};
 use crate::files::{FilesSource, source};
 use crate::model::ModelDisk;
-use crate::random::SplitMix;
 
 const PATH: &str = "in/a";
 

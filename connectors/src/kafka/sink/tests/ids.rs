@@ -13,7 +13,7 @@ fn as_before(pending: &[Pending]) -> Vec<Pending> {
         let mut state = SinkState::decode(&pending.bytes).unwrap();
         Before::ID.clone_into(&mut state.ids[0].name);
         let body = (state.epoch, state.ids);
-        let bytes = crate::versioned::encode(b'K', 1, &body).unwrap();
+        let bytes = crate::common::versioned::encode(b'K', 1, &body).unwrap();
         Pending { bytes, ..pending.clone() }
     };
     pending.iter().map(before).collect()

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::common::random::SplitMix;
 use crate::kafka::sink::SEGMENT_BYTES;
-use crate::random::SplitMix;
 
 const PARTITIONS: u32 = 3;
 const KEYS: u64 = 7;

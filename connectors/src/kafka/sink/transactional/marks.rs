@@ -5,7 +5,7 @@ use gear_core::time::Time;
 
 use super::Transactional;
 use super::earlier::later_output;
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
 use crate::kafka::sink::client::BACKOFF_MAX;
 use crate::kafka::sink::output::Id;
 use crate::kafka::sink::{Mark, SinkProgress, Unsure};

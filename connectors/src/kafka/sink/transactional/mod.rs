@@ -43,9 +43,9 @@ use super::client::{Client, call, unexpected_reply};
 use super::command::{Command, Reply, Session, decode};
 use super::output::{Id, Output, spill};
 use super::state::{SinkState, StateWriter};
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
+use crate::common::segment::{Segment, sizes};
 use crate::kit::sink::batches::segment_bytes;
-use crate::segment::{Segment, sizes};
 pub(super) use earlier::OutputNote;
 
 /// The mark is written again after this time even if there is no output, because brokers delete the

@@ -5,7 +5,7 @@ use gear_core::api::sink::SinkContext;
 use gear_core::time::{Time, WallTime};
 
 use super::Transactional;
-use crate::faults::Faults;
+use crate::common::faults::Faults;
 use crate::kafka::sink::topic::Sifted;
 use crate::kafka::sink::{Unsure, WhenRefused};
 

@@ -12,7 +12,7 @@ use gear_core::api::source::SourceContext;
 use gear_core::time::{Duration, Time};
 
 use super::KafkaReader;
-use crate::faults::Faults;
+use crate::common::faults::Faults;
 use crate::kafka::error::KafkaError;
 use crate::kafka::pause::DENIED;
 use crate::kafka::port::Consumer;

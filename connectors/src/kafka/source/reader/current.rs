@@ -5,7 +5,7 @@ use gear_core::api::source::{Advance, SourceContext};
 use gear_core::time::EventTime;
 
 use super::KafkaReader;
-use crate::faults::Faults;
+use crate::common::faults::Faults;
 use crate::kafka::port::Parts;
 use crate::kafka::source::decide::micros;
 use crate::kafka::source::position::printed;

@@ -6,7 +6,7 @@ use gear_core::api::source::Advance;
 use gear_core::time::Time;
 
 use super::{BACK_OFF, KafkaReader, NO_PARTITION, PATIENCE};
-use crate::faults::{Fault, Faults};
+use crate::common::faults::{Fault, Faults};
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::TopicPartition;
 use crate::kafka::source::Shape;

@@ -11,7 +11,7 @@ use gear_core::api::source::SourceContext;
 use gear_core::time::{Duration, Time};
 
 use super::{BACK_OFF, KafkaReader, POLL};
-use crate::faults::Faults;
+use crate::common::faults::Faults;
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::{Consumer, Event, FoundOffset, OffsetSpec, Request};
 use crate::kafka::source::part::{Part, State};

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use gear_core::api::source::{ConnectorFigure, LAG_RECORDS, UNAVAILABLE_PARTITIONS};
 
 use super::KafkaReader;
-use crate::faults::Faults;
+use crate::common::faults::Faults;
 use crate::kafka::source::Shape;
 use crate::kafka::source::decide::LastKnown;
 use crate::kafka::source::part::{Part, State};

@@ -30,7 +30,7 @@ use super::held::{Held, Released};
 use super::part::{Part, State, bounds};
 use super::position::Progress;
 use super::shape::Shape;
-use crate::faults::{Fault, Faults, NoFaults};
+use crate::common::faults::{Fault, Faults, NoFaults};
 use crate::kafka::error::KafkaError;
 use crate::kafka::port::TopicPartition;
 use crate::kafka::port::{Batch, Consumer, Entry, Event, FoundOffset, OffsetSpec, Parts, Request};

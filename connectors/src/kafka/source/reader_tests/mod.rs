@@ -18,10 +18,10 @@ use gear_core::time::{EventTime, Time, WallTime, millis};
 
 use super::reader::PATIENCE;
 use super::{KafkaReader, KafkaSource, Shape, Start, WhenGone, Whole, source};
-use crate::faults::{Faults, NoFaults};
+use crate::common::faults::{Faults, NoFaults};
+use crate::common::random::SplitMix;
 use crate::kafka::model::{ModelCluster, ModelConsumers, ModelRecord};
 use crate::model::ModelDisk;
-use crate::random::SplitMix;
 
 fn port(cluster: &ModelCluster, seed: u64) -> ModelDisk {
     let mut disk = ModelDisk::new(seed);

@@ -1,7 +1,7 @@
 //! Topics that are deleted and made again under the same name.
 
 use super::*;
-use crate::faults::Fault;
+use crate::common::faults::Fault;
 
 struct OverlookNewTopic;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::Path;
 use futures_util::StreamExt as _;
-use gear_connectors::schemes::capabilities;
+use gear_connectors::driver::schemes::capabilities;
 use gear_core::protocol::control::AppSpec;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;

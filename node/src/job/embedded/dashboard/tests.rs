@@ -2,7 +2,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 
 use gear_connectors::driver::Registry;
-use gear_connectors::schemes::AnyFiles;
+use gear_connectors::driver::schemes::AnyFiles;
 use gear_connectors::{blackhole, generate};
 use gear_core::app::AppPlan;
 use gear_core::dsl::Settings;

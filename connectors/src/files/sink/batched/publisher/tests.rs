@@ -57,7 +57,7 @@ impl Folder {
         };
         let contents = ["a", "b"].map(|file| format!("{start}-{number}{file}"));
         let paths = contents.each_ref().map(|it| format!("{}/{it}", self.path));
-        let attempt = crate::random::mix(self.deliveries.replace_with(|it| *it + 1));
+        let attempt = crate::common::random::mix(self.deliveries.replace_with(|it| *it + 1));
         let mut publisher = Publisher { names, batch, perform, files: &mut Shared(&self.disk) };
         let pack = |file: usize| Ok(contents[file].clone().into());
         publisher.publish(&paths.each_ref().map(String::as_str), attempt, &pack).is_ok()
@@ -153,7 +153,7 @@ fn a_damaged_receipt_does_not_bring_back_a_file_that_its_reader_has_taken() {
         let batch = BatchId { index: 0, start: 1, number: 1, epoch: Epoch(5) };
         let mut performer = crate::fs::local::IoPerformer::default();
         let perform = &mut |request: &IoRequest| performer.perform(request);
-        let files = &mut crate::os::OsFiles::default();
+        let files = &mut crate::driver::os::OsFiles::default();
         let mut publisher = Publisher { names, batch, perform, files };
         publisher.publish(&[&path], 7, &|_| Ok(b"row".into())).unwrap();
         std::fs::remove_file(&path).unwrap();

@@ -8,7 +8,7 @@ use gear_core::api::Record;
 use gear_core::api::sink::IoQueue;
 
 use crate::codecs::END_MARK;
-use crate::scan::any_of;
+use crate::codecs::scan::any_of;
 
 #[cfg(test)]
 mod tests;

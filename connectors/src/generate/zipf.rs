@@ -1,6 +1,6 @@
 //! Zipf's distribution.
 
-use crate::random::SplitMix;
+use crate::common::random::SplitMix;
 
 /// Draws keys with a Zipf distribution: key `k` has a probability proportional to `1 / (k + 1) ^
 /// exponent`.

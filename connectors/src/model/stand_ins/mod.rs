@@ -20,8 +20,8 @@ use gear_core::dataplane::checkpoint::recovery::left_behind;
 use gear_core::dataplane::stand_in::{ErasedType, Playback, Recording};
 use gear_core::dsl::{Job, Replacer, SinkStandIn, SourceStandIn};
 
+use crate::common::random::SplitMix;
 use crate::model::ModelDisk;
-use crate::random::SplitMix;
 pub use bad_records::{JobPanic, RefusedRecord, RefusedRecords, note_panic, warn_in_test};
 pub use clock::SimulatedClock;
 pub use outputs::{output_lines, output_records};

@@ -1,6 +1,8 @@
 //! Generates records. The same seed gives the same records, whatever the parallelism and the
 //! failures.
 
+mod zipf;
+
 use std::marker::PhantomData;
 
 use gear_core::api::source::{Advance, Source, SourceConnector, SourceContext};
@@ -10,8 +12,8 @@ use gear_core::effect::IoError;
 use gear_core::protocol::message::Partition;
 use gear_core::time::{Duration, EventTime, Time};
 
-use crate::random::{GOLDEN, below, mix};
-pub use crate::zipf::Zipf;
+use crate::common::random::{GOLDEN, below, mix};
+pub use crate::generate::zipf::Zipf;
 
 /// Default number of keys of [`source`].
 pub const KEYS_DEFAULT: u64 = 1_000_000;

@@ -15,9 +15,9 @@ use gear_core::effect::{IoError, IoErrorKind, IoRequest, Level, Notice};
 use gear_core::id::TaskId;
 
 use crate::driver::Registry;
+use crate::driver::services::{Answer, Services};
 use crate::fs::local::{Claims, find};
 use crate::fs::{SYSTEMS, index_of, io_error, readers, subject, system_of};
-use crate::services::{Answer, Services};
 
 pub(crate) use crate::fs::Tell;
 pub use crate::fs::{AnyPerformer, capabilities};

@@ -1,6 +1,10 @@
 //! The registry of a process: the drivers that the connectors of its job have brought, and what the
 //! file systems have to know about that job.
 
+pub mod os;
+pub mod schemes;
+pub mod services;
+
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;

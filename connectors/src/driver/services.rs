@@ -10,8 +10,8 @@ use std::time::Duration;
 use gear_core::effect::{Blob, IoError, IoErrorKind};
 use gear_core::id::TaskId;
 
+pub use crate::common::errors::missing;
 use crate::driver::Registry;
-pub use crate::errors::missing;
 
 /// Receives the answer of a server.
 pub type Answer = Box<dyn FnOnce(Result<Vec<u8>, IoError>) + Send>;
@@ -101,7 +101,7 @@ mod tests {
     use gear_core::api::{Connection, Driver, Files};
 
     use super::*;
-    use crate::schemes::AnyFiles;
+    use crate::driver::schemes::AnyFiles;
 
     /// Answers each call with its number on this connection, and panics if it has no command.
     struct Counter(u8);
