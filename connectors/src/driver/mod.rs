@@ -1,5 +1,5 @@
 //! The registry of a process: the drivers that the connectors of its job have brought, and what the
-//! file systems have to know about that job.
+//! file systems have to know about that job. The modules have the drivers of files and services.
 
 pub mod os;
 pub mod schemes;

@@ -20,15 +20,16 @@ pub enum Effect {
         /// The message.
         message: Message,
     },
-    /// Perform this on the checkpoint store, and answer with [`crate::protocol::message::Input::Stored`].
+    /// Perform this on the checkpoint store, and answer with
+    /// [`crate::protocol::message::Input::Stored`].
     Store {
         /// Identifies the request in its answer.
         token: Token,
         /// The request.
         request: StoreRequest,
     },
-    /// Perform this for a connector, and answer with [`crate::protocol::message::Input::IoDone`]. Requests of
-    /// one task are performed in order, except for [`IoRequest::Ask`].
+    /// Perform this for a connector, and answer with [`crate::protocol::message::Input::IoDone`].
+    /// Requests of one task are performed in order, except for [`IoRequest::Ask`].
     Io {
         /// The task whose connector sends the request.
         task: TaskId,

@@ -196,7 +196,8 @@ proptest! {
             if epoch + 1 < parts.len() {
                 let snapshot = &rig.snapshots[&(epoch as u64 + 1)];
                 let object = &rig.store[&snapshot.chain.last().expect("has state").name];
-                let reader = gear_core::dataplane::flow::state::SnapshotReader::open(object).expect("whole");
+                let reader = gear_core::dataplane::flow::state::SnapshotReader::open(object);
+                let reader = reader.expect("whole");
                 prop_assert!(reader.meta().ends_with(&sum.to_le_bytes()), "of epoch {}", epoch);
             }
         }

@@ -88,7 +88,8 @@ fn the_version_of_what_is_said_is_raised_with_its_definitions() {
     assert!(
         found == DIGESTED,
         "the types that processes exchange or store have changed: a stored type needs a migration, \
-         and a released protocol the next number (see VERSIONS in core/src/protocol/link/handshake.rs); \
-         then DIGESTED here is {found:#x?} instead of {DIGESTED:#x?}"
+         and a released protocol the next number (see VERSIONS in \
+         core/src/protocol/link/handshake.rs); then \
+         DIGESTED here is {found:#x?} instead of {DIGESTED:#x?}"
     );
 }

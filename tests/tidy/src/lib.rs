@@ -12,6 +12,9 @@ use std::{env, fs, str};
 
 use cargo_metadata::{Metadata, MetadataCommand};
 
+/// The folders of `core/src` that only group other modules.
+pub const GROUPS_OF_CORE: [&str; 4] = ["cluster", "common", "dataplane", "protocol"];
+
 /// The root of the repository.
 ///
 /// # Panics

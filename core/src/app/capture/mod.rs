@@ -1,7 +1,8 @@
 //! A capture: a committed epoch of an app with the input that follows it, from which a test starts.
 //!
-//! The epoch is kept as a savepoint whose sources are [`Playback`](crate::dataplane::stand_in::Playback)s. The
-//! job's arguments, the states of its sinks and the positions at its servers are left out.
+//! The epoch is kept as a savepoint whose sources are
+//! [`Playback`](crate::dataplane::stand_in::Playback)s. The job's arguments, the states of its
+//! sinks and the positions at its servers are left out.
 //!
 //! Its file is a magic, the version of the format (u16), the CRC32C of the body (u32) and the body
 //! in postcard; the header's integers are little endian.

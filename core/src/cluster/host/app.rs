@@ -158,7 +158,8 @@ impl<F: Faults> AppProcess<F> {
     }
 
     /// Lets an app with a range of executors follow its load. `followers` are the processors that
-    /// have one task for each executor, as [`fit_to_range`](crate::common::dag::fit_to_range) finds them.
+    /// have one task for each executor, as [`fit_to_range`](crate::common::dag::fit_to_range) finds
+    /// them.
     #[must_use]
     pub fn autoscaled(mut self, spec: &AppSpec, followers: BTreeSet<ProcessorId>) -> Self {
         if let Some(range) = spec.range() {

@@ -19,8 +19,8 @@ use crate::protocol::control::{ControlMessage, LaunchOrder, Peer, Role};
 use crate::time::Time;
 
 /// The watchdog of an executor.
-/// [`Guard::current_turn`](crate::dataplane::flow::chain::push::Guard::current_turn) tells it what the
-/// executor's thread does.
+/// [`Guard::current_turn`](crate::dataplane::flow::chain::push::Guard::current_turn) tells it what
+/// the executor's thread does.
 pub struct PulseProcess {
     sockets: SocketTable,
     control: ControlLines,

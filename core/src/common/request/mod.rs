@@ -1,7 +1,7 @@
 //! Requests to stores, disks and connectors, their answers, and notices to the user.
 //!
-//! This is plain data that every machine can use. [`crate::effect`] and [`crate::cluster::host::process`]
-//! say when a driver performs it.
+//! This is plain data that every machine can use. [`crate::effect`] and
+//! [`crate::cluster::host::process`] say when a driver performs it.
 
 mod question;
 mod ranges;

@@ -9,8 +9,9 @@
 //! barrier of one channel holds back only those channels whose senders have sent theirs to all of
 //! their readers. So an epoch passes with any window.
 //!
-//! Between two processes, the link chooses the windows: see [`credit`](crate::protocol::link::credit). The
-//! channels from other processes share another part of the budget, which limits these windows.
+//! Between two processes, the link chooses the windows: see
+//! [`credit`](crate::protocol::link::credit). The channels from other processes share another part
+//! of the budget, which limits these windows.
 //!
 //! These windows are in bytes. Each sender also keeps a window in records, which limits how long
 //! they wait. Here it gets its floor and its target.

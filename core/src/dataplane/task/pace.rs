@@ -73,7 +73,8 @@ impl<F: Faults> Task<F> {
             && self.logic.source_clock() != self.pace.reported
     }
 
-    /// Takes the parts of a [`FollowOrder`](crate::protocol::pace::FollowOrder) that are about this source.
+    /// Takes the parts of a [`FollowOrder`](crate::protocol::pace::FollowOrder) that are about this
+    /// source.
     pub(crate) fn follow(&mut self, report_every: Option<Duration>, target: Option<EventTime>) {
         self.pace.report_every = report_every;
         if let Some(at) = target.filter(|_| target != self.pace.target) {

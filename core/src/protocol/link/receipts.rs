@@ -1,7 +1,7 @@
 //! Credit and receipts on a link.
 //!
-//! A sender keeps its [window by delay](crate::dataplane::flow::outputs), so it has to hear soon what its
-//! reader has processed. A *receipt* says so, and brings the credit with it. One message
+//! A sender keeps its [window by delay](crate::dataplane::flow::outputs), so it has to hear soon
+//! what its reader has processed. A *receipt* says so, and brings the credit with it. One message
 //! has the receipts of all channels.
 //!
 //! Drivers without a clock for steps have only credit, which comes in quarters of a large

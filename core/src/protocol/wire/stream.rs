@@ -30,7 +30,8 @@ pub(crate) const MESSAGE_HEAD_BYTES: usize = 5;
 
 /// The kinds of messages on connections, as their headers contain them.
 pub mod kind {
-    /// The first message of the side that dials: a [`Hello`](crate::protocol::link::handshake::Hello).
+    /// The first message of the side that dials: a
+    /// [`Hello`](crate::protocol::link::handshake::Hello).
     pub const HELLO: u16 = 1;
     /// The answer that accepts the peer: a [`Welcome`](crate::protocol::link::handshake::Welcome).
     pub const WELCOME: u16 = 2;

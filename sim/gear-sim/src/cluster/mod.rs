@@ -1,8 +1,8 @@
 //! The direct simulator of a whole cluster: machines with disks and clocks, a network between them,
 //! the processes on them, and the faults of all these.
 //!
-//! It drives the same processes as production, as [`gear_core::cluster::host::process::Process`]es, and
-//! knows nothing about the content of their messages.
+//! It drives the same processes as production, as [`gear_core::cluster::host::process::Process`]es,
+//! and knows nothing about the content of their messages.
 
 pub(crate) mod autoscaling;
 mod brokers;

@@ -105,7 +105,7 @@ pub trait Subject: Process {
         Vec::new()
     }
 
-    /// As [`Executor::take_table_digests`](gear_core::dataplane::executor::Executor::take_table_digests).
+    /// As `Executor::take_table_digests`.
     fn tables(&mut self) -> Vec<(String, Attempt, Epoch, u64)> {
         Vec::new()
     }

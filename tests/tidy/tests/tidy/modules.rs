@@ -1,5 +1,5 @@
 //! The top-level modules of `core`, `connectors` and `node` form a stack: no import leads back to
-//! where it came from. So do those within each folder of `node`.
+//! where it came from. So do those within each folder of `node`, and each group of `core`.
 //!
 //! A module that is part of a circle can only be understood, moved or compiled together with all
 //! others of the circle.
@@ -129,10 +129,14 @@ fn circle(imports: &Imports, start: &str) -> Option<Vec<String>> {
 
 #[test]
 fn no_circle_of_imports_crosses_modules_of_the_core() {
-    let imports = imports("core/src", "gear_core::");
-    assert!(imports.len() > 20, "modules are not found any more: {:?}", imports.keys());
-    assert!(imports["task"].contains_key("flow"), "imports are not found any more");
-    assert_no_circle(&imports);
+    let top = imports("core/src", "gear_core::");
+    assert!(top["app"].contains_key("dataplane"), "imports are not found any more");
+    assert_no_circle(&top);
+    for group in gear_tidy::GROUPS_OF_CORE {
+        let inner = imports(&format!("core/src/{group}"), &format!("crate::{group}::"));
+        assert!(inner.values().any(|it| !it.is_empty()), "imports are not found in `{group}`");
+        assert_no_circle(&inner);
+    }
 }
 
 #[test]
@@ -174,7 +178,7 @@ fn imports_are_found_in_all_their_forms() {
                 // crate::comment\nfn of(it: &crate::task::Task) { super::super::link::open() }\n\
                 use super::sibling;\n#[cfg(test)]\nuse crate::only_a_test;\n\
                 #[cfg(test)]\nmod checks;\n#[cfg(test)]\nmod tests {\n    use crate::a_test;\n}\n\
-                pub use gear_core::protocol::control::Peer;\n";
+                pub use gear_core::control::Peer;\n";
     let (code, test_modules) = without_tests(text);
     assert_eq!(test_modules, ["checks"]);
     let names: Vec<String> = imported(&code, 2, "gear_core::").into_iter().collect();

@@ -390,7 +390,10 @@ fn the_map_shows_every_room() {
     }
     let rooms = gear_tidy::repository_files().into_iter().filter_map(|file| {
         let mut parts = file.strip_prefix("core/src").ok()?.iter();
-        let room = parts.next()?.to_str()?;
+        let mut room = parts.next()?.to_str()?;
+        if gear_tidy::GROUPS_OF_CORE.contains(&room) {
+            room = parts.next()?.to_str().filter(|it| *it != "mod.rs").unwrap_or(room);
+        }
         Some(room.strip_suffix(".rs").unwrap_or(room).to_owned())
     });
     for room in rooms.filter(|room| room != "lib") {

@@ -58,8 +58,7 @@ use crate::common::fault::Faults;
 use crate::common::limits::{HEARTBEAT_INTERVAL, LEADER_LEASE};
 use crate::id::{AppId, ExecutorId, MasterTerm, NodeId, RequestId};
 use crate::protocol::control::{
-    AppReport, ControlMessage, HealthMessage, Peer, ProcessId, RemovalReason, Reply,
-    ScalingAllowance, WorkerReport,
+    AppReport, HealthMessage, Peer, ProcessId, RemovalReason, Reply, ScalingAllowance, WorkerReport,
 };
 use crate::request::{Level, Notice};
 use crate::scheduler::Scheduler;

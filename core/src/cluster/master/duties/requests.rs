@@ -30,8 +30,8 @@ use crate::time::Time;
 /// have to try again.
 pub(crate) const REQUESTS_WAITING_MAX: usize = 1_024;
 /// How many requests are remembered of those that a later one can undo. A client repeats a request
-/// for [`REQUEST_DEADLINE`](crate::common::limits::REQUEST_DEADLINE), and operators do not send this many
-/// in that time. Updates whose new versions have not ended are remembered in addition.
+/// for [`REQUEST_DEADLINE`](crate::common::limits::REQUEST_DEADLINE), and operators do not send
+/// this many in that time. Updates whose new versions have not ended are remembered in addition.
 pub(crate) const REQUESTS_REMEMBERED: usize = 256;
 /// Most apps that have not ended. Each has processes, and every change checks them all.
 pub(crate) const APPS_RUNNING_MAX: usize = 1_000;

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::voters::Voters;
 use crate::cluster::crdt::{Lattice, Register};
 
-/// The kind of the message with the whole state and its voters: see [`crate::protocol::wire::message`].
+/// The kind of the message with the whole state and its voters: see
+/// [`crate::protocol::wire::message`].
 pub(super) const KIND_BODY: u16 = 0x5101;
 /// The kind of the message with an update.
 pub(super) const KIND_DELTA: u16 = 0x5102;

@@ -114,14 +114,15 @@ pub trait Guard {
     fn name_processors(&mut self, _names: Vec<String>) {}
 
     /// What the thread of an executor does now; none if this guard does not know it. A driver
-    /// implements this for the executor's [watchdog](crate::cluster::host::PulseProcess), on another thread.
+    /// implements this for the executor's [watchdog](crate::cluster::host::PulseProcess), on
+    /// another thread.
     fn current_turn(&self) -> Option<CurrentTurn> {
         None
     }
 
-    /// The monotonic time at this moment, by the clock of [`World::now`](crate::dataplane::task::World::now);
-    /// none if steps take no time, as in most tests. The executor reads it after each step of a
-    /// task, and never for a record.
+    /// The monotonic time at this moment, by the clock of
+    /// [`World::now`](crate::dataplane::task::World::now); none if steps take no time, as in most
+    /// tests. The executor reads it after each step of a task, and never for a record.
     fn now(&self) -> Option<Time> {
         None
     }

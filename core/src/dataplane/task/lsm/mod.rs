@@ -1,5 +1,6 @@
-//! A task whose keyed state is large: it keeps the state in an [LSM tree](crate::dataplane::flow::state::lsm)
-//! in the checkpoint store, and only the keys that are in use in memory.
+//! A task whose keyed state is large: it keeps the state in an [LSM
+//! tree](crate::dataplane::flow::state::lsm) in the checkpoint store, and only the keys that are in
+//! use in memory.
 //!
 //! A step of the task does the first of these that is needed:
 //!

@@ -1,10 +1,10 @@
 //! A source whose records become the rows of a table.
 //!
-//! It sends [`Item::Loaded`](crate::protocol::message::Item::Loaded) when it has read all that was there at
-//! its start. That is how the table's task learns that the first contents are complete. If readers
-//! wait for these, the source also begins no epoch before that: the barrier would block the table's
-//! channel at each reader, until the barrier behind the waiting records has come, which it never
-//! would.
+//! It sends [`Item::Loaded`](crate::protocol::message::Item::Loaded) when it has read all that was
+//! there at its start. That is how the table's task learns that the first contents are complete. If
+//! readers wait for these, the source also begins no epoch before that: the barrier would block the
+//! table's channel at each reader, until the barrier behind the waiting records has come, which it
+//! never would.
 
 use alloc::vec::Vec;
 

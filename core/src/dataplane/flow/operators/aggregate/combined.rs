@@ -78,7 +78,8 @@ impl KeyFn<(Ref<[u8]>, u64), Ref<[u8]>> for KeyOfCount {
     }
 }
 
-/// Adds up counts. Its state is that of [`Count`](crate::dataplane::flow::operators::aggregate::Count).
+/// Adds up counts. Its state is that of
+/// [`Count`](crate::dataplane::flow::operators::aggregate::Count).
 #[derive(Clone, Copy, Debug)]
 pub struct SumOfCounts;
 

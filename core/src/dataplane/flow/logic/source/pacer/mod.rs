@@ -1,4 +1,5 @@
-//! Decides which partitions a source task reads next, and which ones wait: see [`crate::protocol::pace`].
+//! Decides which partitions a source task reads next, and which ones wait: see
+//! [`crate::protocol::pace`].
 
 #[cfg(test)]
 mod tests;
