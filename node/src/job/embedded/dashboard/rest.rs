@@ -1,21 +1,19 @@
 //! The answers to requests: the pages, and those of a node's REST API that they need for one app.
 
 use std::future::ready;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use gear_core::app::QuarantineRequest;
 use serde::Serialize;
 use serde_json::json;
-use tokio::io::AsyncWrite;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::http::{Chunks, Request, Response};
+use super::http::{Request, Response, streamed, whole};
 use super::{APP, QueuedRequest, Reply, ServedJob, lock};
 use crate::dashboard::activity::quarantine::{all_lines, group_of, objects};
 use crate::dashboard::activity::{
@@ -24,7 +22,7 @@ use crate::dashboard::activity::{
 use crate::dashboard::output::SinkOutput;
 use crate::dashboard::pages::{File, INDEX, POLICY};
 use crate::dashboard::prometheus;
-use crate::dashboard::query::{AppQuery, Unanswered};
+use crate::dashboard::query::{self, AppQuery, Unanswered};
 use crate::dashboard::state::{StateError, StateReader};
 
 /// The prefix of the endpoints that require a token.
@@ -56,7 +54,7 @@ impl Code {
         if self == NO_TOKEN {
             headers.push(("www-authenticate", "Bearer".into()));
         }
-        Response::new(status, headers, body.to_string().into_bytes().into())
+        whole(status, headers, body.to_string().into())
     }
 }
 
@@ -68,80 +66,59 @@ pub(super) struct Server {
     pub(super) changes: watch::Receiver<AppSummary>,
 }
 
-/// What to send.
-enum Answer {
-    Whole(Response),
-    Events,
-    /// Lines of JSON, which are read while they are sent.
-    Lines(BoxStream<'static, Result<Bytes, String>>),
+/// A success with this JSON.
+fn encoded(body: Vec<u8>) -> Response {
+    whole(200, vec![("content-type", "application/json".into())], body.into())
 }
 
-fn whole(value: &impl Serialize) -> Result<Answer, Response> {
-    Ok(Answer::Whole(Response::json(value)))
+fn success<E>(value: &impl Serialize) -> Result<Response, E> {
+    Ok(encoded(query::json(value)))
+}
+
+/// Lines of JSON, which are read while they are sent.
+fn json_lines(lines: BoxStream<'static, Result<Bytes, String>>) -> Response {
+    streamed("application/jsonl", lines)
 }
 
 impl Server {
-    /// Answers a request.
-    ///
-    /// # Errors
-    /// An error of the connection, or of what the answer is made of: the client then knows that it
-    /// did not get all of it.
-    pub(super) async fn answer<W>(&self, request: &Request, to: &mut W) -> io::Result<()>
-    where
-        W: AsyncWrite + Unpin,
-    {
-        match self.find(request).await {
-            Ok(Answer::Whole(response)) | Err(response) if request.is_for_head() => {
-                response.send_head(to).await
-            }
-            Ok(Answer::Whole(response)) | Err(response) => response.send(to).await,
-            Ok(Answer::Events) => self.events(to).await,
-            Ok(Answer::Lines(lines)) => send_lines(lines, to).await,
-        }
-    }
-
     /// True if a request has the token of the job.
     pub(super) fn has_token(&self, request: &Request) -> bool {
         request.token().is_some_and(|token| self.shared.is_token(token))
     }
 
-    async fn find(&self, request: &Request) -> Result<Answer, Response> {
+    /// The answer to a request, or its refusal.
+    pub(super) async fn answer(&self, request: &Request) -> Result<Response, Response> {
         if let Some(host) = request.foreign_host() {
             return Err(UNKNOWN_HOST.because(format!(
                 "the dashboard of a job answers only under an IP address and `localhost`, and the \
                  request was sent to `{host}`: open the address that the job has printed"
             )));
         }
-        match &*request.path {
+        match request.path() {
             "/api/v1/version" | "/health" if request.reads() => {
-                return whole(&json!({ "version": env!("CARGO_PKG_VERSION"), "kind": "job" }));
+                return success(&json!({ "version": env!("CARGO_PKG_VERSION"), "kind": "job" }));
             }
             "/ready" if request.reads() => {
                 let ready = self.changes.borrow().state == AppState::Running;
                 let status = if ready { 200 } else { 503 };
-                let (kind, body) = ("application/json".into(), json!({ "ready": ready }));
-                let body = body.to_string().into_bytes().into();
-                return Ok(Answer::Whole(Response::new(
-                    status,
-                    vec![("content-type", kind)],
-                    body,
-                )));
+                let headers = vec![("content-type", "application/json".into())];
+                return Ok(whole(status, headers, json!({ "ready": ready }).to_string().into()));
             }
             // Prometheus cannot know the token, which is another one at each start.
             "/metrics" if request.reads() => return self.metrics(),
             _ => {}
         }
-        let Some(path) = request.path.strip_prefix(PREFIX) else { return page(request) };
+        let Some(path) = request.path().strip_prefix(PREFIX) else { return page(request) };
         if !self.has_token(request) {
             return Err(NO_TOKEN.because(
                 "the dashboard of a job requires the token in the address that the job has \
                  printed: open that address, or send `Authorization: Bearer TOKEN`",
             ));
         }
-        match (&*request.method, path) {
-            ("GET", "events") => Ok(Answer::Events),
-            ("GET", "whoami") => whole(&json!({ "name": "", "role": "operator" })),
-            ("GET", "apps") => whole(&[&*self.changes.borrow()]),
+        match (request.method(), path) {
+            ("GET", "events") => Ok(self.events()),
+            ("GET", "whoami") => success(&json!({ "name": "", "role": "operator" })),
+            ("GET", "apps") => success(&[&*self.changes.borrow()]),
             _ => match path.strip_prefix("apps/").and_then(|rest| rest.split_once('/')) {
                 Some((app, what)) => self.about_app(request, app, what).await,
                 None => Err(unknown(request)),
@@ -150,13 +127,13 @@ impl Server {
     }
 
     /// The metrics of the job for Prometheus.
-    fn metrics(&self) -> Result<Answer, Response> {
+    fn metrics(&self) -> Result<Response, Response> {
         let figures = lock(&self.shared.figures).clone();
         let text = prometheus::of_job(figures.as_deref());
         let text =
             text.map_err(|it| INTERNAL.because(format!("the metrics cannot be written: {it}")))?;
         let headers = vec![("content-type", prometheus::CONTENT_TYPE.into())];
-        Ok(Answer::Whole(Response::new(200, headers, text.into())))
+        Ok(whole(200, headers, text.into()))
     }
 
     /// The answer to a request for `what` an app does or did.
@@ -165,36 +142,38 @@ impl Server {
         request: &Request,
         app: &str,
         what: &str,
-    ) -> Result<Answer, Response> {
+    ) -> Result<Response, Response> {
         let ServedJob { name, graph, edges, objects: store, recorder, .. } = &*self.shared;
         if app.parse::<u64>() != Ok(APP.0) && app != name {
             let text = format!("there is no app `{app}`: the job is app {}, `{name}`", APP.0);
             return Err(NOT_FOUND.because(text));
         }
         let query = AppQuery::parse(what, |name| request.parameter(name));
-        if let Some(query) = query.filter(|_| request.method == "GET") {
+        if let Some(query) = query.filter(|_| request.method() == "GET") {
             let figures = lock(&self.shared.figures).clone();
             let figures = ready(figures.ok_or_else(|| worded(Unanswered::NotReported)));
             let answer =
                 query.answer(APP, Some(recorder), figures, ready(Ok(edges.clone())), worded);
-            return Ok(Answer::Whole(Response::encoded(answer.await?)));
+            return Ok(encoded(answer.await?));
         }
-        match (&*request.method, what) {
-            ("GET", "dag") => whole(graph),
+        match (request.method(), what) {
+            ("GET", "dag") => success(graph),
             ("GET", "output") => {
                 let missing = || BAD_REQUEST.because("the request needs the parameter `sink`");
                 let sink = request.parameter("sink").ok_or_else(missing)?;
-                whole(&SinkOutput::from(self.ask(|reply| QueuedRequest::Tail(sink, reply)).await?))
+                success(&SinkOutput::from(
+                    self.ask(|reply| QueuedRequest::Tail(sink, reply)).await?,
+                ))
             }
             ("GET", "quarantine") => match QuarantineSummary::read(&**store, true).await {
-                Ok(summary) => whole(&summary),
+                Ok(summary) => success(&summary),
                 Err(error) => Err(INTERNAL.because(error)),
             },
             ("GET", "quarantine/records") => match objects(&**store, usize::MAX).await {
                 Ok((found, _)) => {
                     let operator = request.parameter("operator");
                     let limit = request.parameter("limit").and_then(|limit| limit.parse().ok());
-                    Ok(Answer::Lines(all_lines(Arc::clone(store), found, operator, limit).boxed()))
+                    Ok(json_lines(all_lines(Arc::clone(store), found, operator, limit).boxed()))
                 }
                 Err(error) => Err(INTERNAL.because(error)),
             },
@@ -211,7 +190,7 @@ impl Server {
             }
             ("POST", "stop") => {
                 self.shared.stop();
-                whole(&json!({ "done": "the job is stopping after one last epoch" }))
+                success(&json!({ "done": "the job is stopping after one last epoch" }))
             }
             ("POST", what) => match what.strip_prefix("quarantine/") {
                 Some(what) => self.empty_quarantine(request, what).await,
@@ -222,28 +201,28 @@ impl Server {
     }
 
     /// The state of a key, or all state of an operator.
-    async fn state(&self, request: &Request, what: &str) -> Result<Answer, StateError> {
+    async fn state(&self, request: &Request, what: &str) -> Result<Response, StateError> {
         let (store, savepoint) = (Arc::clone(&self.shared.objects), request.parameter("savepoint"));
         if let Some(operator) = what.strip_suffix("/all") {
             let lines = StateReader::all(store, &unescaped(operator), savepoint.as_deref()).await?;
-            return Ok(Answer::Lines(lines.map(|part| part.map_err(|it| it.to_string())).boxed()));
+            return Ok(json_lines(lines.map(|part| part.map_err(|it| it.to_string())).boxed()));
         }
         let missing = || StateError::BadKey("the request needs the parameter `key`".into());
         let key = request.parameter("key").ok_or_else(missing)?;
         let state = StateReader::key(store, &unescaped(what), savepoint.as_deref(), &key).await?;
-        Ok(Answer::Whole(Response::json(&state)))
+        success(&state)
     }
 
     /// Replays or drops the quarantined records, or those of one group.
-    async fn empty_quarantine(&self, request: &Request, what: &str) -> Result<Answer, Response> {
+    async fn empty_quarantine(&self, request: &Request, what: &str) -> Result<Response, Response> {
         let (group, what) = match what.strip_prefix("groups/").and_then(|it| it.split_once('/')) {
             Some((id, what)) => (Some(group_of(id).ok_or_else(|| unknown(request))?), what),
             None => (None, what),
         };
         let ask = |kind| self.ask(move |reply| QueuedRequest::Quarantine(kind, group, reply));
         match what {
-            "replay" => whole(&QuarantineReplayed::from(ask(QuarantineRequest::Replay).await?)),
-            "drop" => whole(&QuarantineDropped::from(ask(QuarantineRequest::Drop).await?)),
+            "replay" => success(&QuarantineReplayed::from(ask(QuarantineRequest::Replay).await?)),
+            "drop" => success(&QuarantineDropped::from(ask(QuarantineRequest::Drop).await?)),
             _ => Err(unknown(request)),
         }
     }
@@ -259,30 +238,19 @@ impl Server {
     }
 
     /// Sends the app in short each time it has changed, until the job has ended.
-    async fn events<W: AsyncWrite + Unpin>(&self, to: &mut W) -> io::Result<()> {
+    fn events(&self) -> Response {
         let mut changes = self.changes.clone();
-        let mut events = Chunks::begin(to, "text/event-stream").await?;
-        loop {
-            let app = changes.borrow_and_update().clone();
-            let event = format!("data: {}\n\n", json!({ "apps": [app] }));
-            events.send(event.as_bytes()).await?;
+        changes.mark_changed();
+        let events = stream::unfold(changes, async |mut changes| {
             // If nothing changes, the same event is a sign of life.
             if let Ok(Err(_)) = timeout(SIGN_OF_LIFE, changes.changed()).await {
-                return events.end().await;
+                return None;
             }
-        }
+            let event = format!("data: {}\n\n", json!({ "apps": [&*changes.borrow_and_update()] }));
+            Some((Ok(Bytes::from(event)), changes))
+        });
+        streamed("text/event-stream", events.boxed())
     }
-}
-
-async fn send_lines<W: AsyncWrite + Unpin>(
-    mut lines: BoxStream<'_, Result<Bytes, String>>,
-    to: &mut W,
-) -> io::Result<()> {
-    let mut answer = Chunks::begin(to, "application/jsonl").await?;
-    while let Some(text) = lines.next().await {
-        answer.send(&text.map_err(io::Error::other)?).await?;
-    }
-    answer.end().await
 }
 
 /// The name that a part of a path stands for.
@@ -298,21 +266,21 @@ fn worded(why: Unanswered) -> Response {
 }
 
 /// A file of the dashboard.
-fn page(request: &Request) -> Result<Answer, Response> {
-    let path = match &*request.path {
+fn page(request: &Request) -> Result<Response, Response> {
+    let path = match request.path() {
         "/" => INDEX,
         path => path.strip_prefix("/ui/").unwrap_or_default(),
     };
     let file = File::find(path).filter(|_| request.reads());
     let file = file.ok_or_else(|| unknown(request))?;
     let body = file.content.as_bytes().into();
-    Ok(Answer::Whole(Response::new(200, file.headers(POLICY).into(), body)))
+    Ok(whole(200, file.headers(POLICY).into(), body))
 }
 
 /// The answer for an endpoint that a job does not have. The name of the document tells the pages to
 /// leave out what they would show of it.
 fn unknown(request: &Request) -> Response {
-    let Request { method, path, .. } = request;
+    let (method, path) = (request.method(), request.path());
     NOT_FOUND.because(format!(
         "there is no endpoint {method} {path}: a job has only those of a node's \
          /api/v1/openapi.json that its pages need"

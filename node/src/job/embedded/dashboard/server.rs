@@ -1,24 +1,33 @@
 //! The thread that serves a dashboard, as long as the job runs.
 
+use std::convert::Infallible;
 use std::future::poll_fn;
-use std::io::ErrorKind;
 use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio::io::AsyncWriteExt as _;
+use futures_util::FutureExt as _;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::http::Request;
-use super::rest::{BAD_REQUEST, NOT_FOUND, Server};
+use super::http::{Request, Response};
+use super::rest::{NOT_FOUND, Server};
 use crate::dashboard::connections::{Connection, Connections};
 use crate::runtime::drivers::erased;
 
 /// Maximum number of connections; a further one replaces the one that has been idle longest. A
 /// browser opens six.
 pub(super) const CONNECTIONS_MAX: usize = 64;
+/// Maximum size of the head of a request in bytes: a browser sends less than 1 KiB.
+const HEAD_BYTES_MAX: usize = 64 * 1_024;
 /// Time within which a request has to arrive.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long the end of the job waits until the pages have got their last event.
@@ -59,7 +68,7 @@ async fn ended<T>(changes: &mut watch::Receiver<T>) {
 /// Serves a connection, until a newer one takes its place.
 async fn connection(stream: TcpStream, place: Connection, server: Server) {
     tokio::select! {
-        () = exchange(stream, &place, server) => {}
+        () = exchange(stream, place.clone(), server) => {}
         () = poll_fn(|cx| place.poll_evicted(cx)) => {}
     }
 }
@@ -69,33 +78,47 @@ pub(super) fn may_ask(client: IpAddr, path: &str) -> bool {
     client.to_canonical().is_loopback() || ["/health", "/ready", "/metrics"].contains(&path)
 }
 
-/// Reads a request, and answers it.
-async fn exchange(mut stream: TcpStream, place: &Connection, server: Server) {
-    let mut changes = server.changes.clone();
-    let read = tokio::select! {
-        read = timeout(REQUEST_TIME_MAX, Request::read(&mut stream)) => read,
+/// Reads one request, and answers it.
+async fn exchange(stream: TcpStream, place: Connection, server: Server) {
+    let Ok(client) = stream.peer_addr() else { return };
+    let (mut changes, busy) = (server.changes.clone(), Arc::new(OnceLock::new()));
+    let service = service_fn(move |request: hyper::Request<Incoming>| {
+        let (head, body) = request.into_parts();
+        let request = Request(head);
+        if server.has_token(&request) {
+            busy.get_or_init(|| place.keep());
+        }
+        answer(server.clone(), client.ip(), request, body)
+            .map(|it| Ok::<_, Infallible>(*it))
+            .boxed()
+    });
+    let mut http = http1::Builder::new();
+    http.keep_alive(false).half_close(true).max_buf_size(HEAD_BYTES_MAX);
+    http.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIME_MAX);
+    let mut served = pin!(http.serve_connection(TokioIo::new(stream), service));
+    let answered = tokio::select! {
+        answered = served.as_mut() => answered,
         // Browsers keep connections ready without sending anything.
-        () = ended(&mut changes) => return,
-    };
-    let answered = match read {
-        Ok(Ok(request)) if !stream.peer_addr().is_ok_and(|it| may_ask(it.ip(), &request.path)) => {
-            let what = "other machines can only read /health, /ready and /metrics: forward the \
-                        port with `ssh -L` or `kubectl port-forward`";
-            NOT_FOUND.because(what).send(&mut stream).await
+        () = ended(&mut changes) => {
+            served.as_mut().graceful_shutdown();
+            served.await
         }
-        Ok(Ok(request)) => {
-            let _busy = server.has_token(&request).then(|| place.keep());
-            server.answer(&request, &mut stream).await
-        }
-        Ok(Err(error)) if error.kind() == ErrorKind::InvalidData => {
-            BAD_REQUEST.because(error.to_string()).send(&mut stream).await
-        }
-        Ok(Err(_)) | Err(_) => return,
     };
     if let Err(error) = answered {
         // Often, the page was closed.
         tracing::debug!(target: "gear", "a request to the dashboard was not answered: {error}");
     }
-    // This fails if the client has closed the connection.
-    let _ = stream.shutdown().await;
+}
+
+async fn answer(server: Server, client: IpAddr, request: Request, mut body: Incoming) -> Response {
+    // If a part of a request is unread when its connection is closed, the answer can be lost.
+    let _ =
+        timeout(REQUEST_TIME_MAX, async { while let Some(Ok(_)) = body.frame().await {} }).await;
+    if !may_ask(client, request.path()) {
+        return NOT_FOUND.because(
+            "other machines can only read /health, /ready and /metrics: forward the port with \
+             `ssh -L` or `kubectl port-forward`",
+        );
+    }
+    server.answer(&request).await.unwrap_or_else(|refusal| refusal)
 }
