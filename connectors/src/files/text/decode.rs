@@ -1,9 +1,9 @@
 //! Decodes a compressed file, or one that is not UTF-8, from its beginning to its end.
 
-use std::char::{REPLACEMENT_CHARACTER, decode_utf16};
 use std::io::Write as _;
 
 use bzip2::{Decompress, Status};
+use encoding_rs::{UTF_16BE, UTF_16LE, WINDOWS_1252};
 use flate2::write::GzDecoder;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
@@ -17,11 +17,6 @@ use crate::files::CHUNK_BYTES;
 const GZIP_STEPS: usize = 64;
 /// A block of zstd, with its header and a checksum, has at most this many bytes.
 const ZSTD_BLOCK_BYTES: usize = 128 * 1_024 + 64;
-/// Characters of Windows-1252 from 0x80 to 0x9f; five bytes have no character.
-const WINDOWS: [char; 32] = [
-    '€', '\u{81}', '‚', 'ƒ', '„', '…', '†', '‡', 'ˆ', '‰', 'Š', '‹', 'Œ', '\u{8d}', 'Ž', '\u{8f}',
-    '\u{90}', '‘', '’', '“', '”', '•', '–', '—', '˜', '™', 'š', '›', 'œ', '\u{9d}', 'ž', 'Ÿ',
-];
 
 /// Turns the bytes of a file into text. It keeps no more than it needs for the next piece.
 #[derive(Default)]
@@ -194,39 +189,30 @@ impl Decoder {
     }
 
     fn convert(&mut self, is_last: bool, text: &mut Vec<u8>) {
-        let push = |text: &mut Vec<u8>, character: char| {
-            text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        let whole = match self.encoding {
+            Encoding::Utf16Le if !is_last => whole_utf16(&self.expanded, u16::from_le_bytes),
+            Encoding::Utf16Be if !is_last => whole_utf16(&self.expanded, u16::from_be_bytes),
+            _ => self.expanded.len(),
         };
-        let unit = match self.encoding {
+        let bytes = &self.expanded[..whole];
+        let decoded = match self.encoding {
             Encoding::Utf8 => return text.append(&mut self.expanded),
-            Encoding::Latin1 | Encoding::Windows1252 => {
-                for byte in self.expanded.drain(..) {
-                    let special = self.encoding == Encoding::Windows1252;
-                    let special = special && (0x80..0xa0).contains(&byte);
-                    let character =
-                        if special { WINDOWS[usize::from(byte - 0x80)] } else { char::from(byte) };
-                    push(text, character);
-                }
-                return;
-            }
-            Encoding::Utf16Le => u16::from_le_bytes,
-            Encoding::Utf16Be => u16::from_be_bytes,
+            Encoding::Latin1 => encoding_rs::mem::decode_latin1(bytes),
+            Encoding::Windows1252 => WINDOWS_1252.decode_without_bom_handling(bytes).0,
+            Encoding::Utf16Le => UTF_16LE.decode_without_bom_handling(bytes).0,
+            Encoding::Utf16Be => UTF_16BE.decode_without_bom_handling(bytes).0,
         };
-        let (pairs, _) = self.expanded.as_chunks::<2>();
-        let mut units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();
-        if !is_last && units.last().is_some_and(|last| (0xd800..0xdc00).contains(last)) {
-            // The other half of the character follows.
-            units.pop();
-        }
-        self.expanded.drain(..2 * units.len());
-        for character in decode_utf16(units) {
-            push(text, character.unwrap_or(REPLACEMENT_CHARACTER));
-        }
-        if is_last && !self.expanded.is_empty() {
-            self.expanded.clear();
-            push(text, REPLACEMENT_CHARACTER);
-        }
+        text.extend_from_slice(decoded.as_bytes());
+        self.expanded.drain(..whole);
     }
+}
+
+/// How many bytes of UTF-16 are whole characters. The library would keep the rest to itself, where
+/// [`Decoder::is_drained`] could not see it.
+fn whole_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> usize {
+    let (units, _) = bytes.as_chunks::<2>();
+    let is_half = units.last().is_some_and(|last| (0xd800..0xdc00).contains(&unit(*last)));
+    2 * (units.len() - usize::from(is_half))
 }
 
 /// How many zeros are behind a stream. Tapes and block devices pad files with them, and no stream
