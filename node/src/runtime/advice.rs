@@ -12,8 +12,7 @@ const REPAIR: [&str; 2] = [
 /// With these words, app masters explain the option, which is then no longer named.
 const EXPLAINED: &str = "; instead of `--fresh`, submit it again";
 
-/// Words a message for a cluster. Nodes do this to what they show, because binaries of earlier
-/// versions do not.
+/// Words a message for a cluster. Only the text for people changes, and nothing is decided by it.
 pub(crate) fn for_cluster(text: &mut String) {
     if !text.contains(FRESH) {
         return;

@@ -6,6 +6,7 @@
 mod changes;
 pub(super) mod connector;
 mod fill;
+mod migrate;
 mod order;
 mod part;
 mod parts;

@@ -1,7 +1,5 @@
 //! The bytes with which an epoch saves how far a partition of a file source has been read. No other
 //! file knows their flags.
-//!
-//! Versions without a name are those of earlier releases: the same formats, with other identities.
 
 use std::collections::BTreeMap;
 
@@ -9,6 +7,7 @@ use gear_core::api::source::{ARRIVALS, WHOLE_SOURCE, growing, grows};
 use gear_core::common::collect::CollectMap;
 use gear_core::protocol::message::Partition;
 
+use super::migrate;
 use super::split::Split;
 use crate::files::follow::discovery::{DiscoveredFiles, Follower, IDENTITY_MIN, UNKNOWN};
 use crate::files::follow::facts::PathFacts;
@@ -109,7 +108,7 @@ const fn flag(is_set: bool, flag: u8) -> u8 {
 /// False if these bytes are not a position in this split.
 pub(crate) fn restore_split(split: &mut Split, bytes: &[u8]) -> bool {
     let Some((head, rest)) = Head::parse(bytes) else { return false };
-    let is_split = matches!(head.version, 1 | 3 | POSITION_VERSION) && head.is_plain(rest);
+    let is_split = migrate::of_split(head.version) == POSITION_VERSION && head.is_plain(rest);
     // The release 137cd92b has followed objects as logs.
     let was_log = || split.is_object && restore_tail(&mut Tail::new("", ""), bytes);
     if !is_split && !was_log() || head.offset < split.start {
@@ -133,19 +132,20 @@ pub(crate) fn split_position(split: &Split, read: &[u8]) -> Vec<u8> {
 pub(crate) fn restore_tail(tail: &mut Tail, bytes: &[u8]) -> bool {
     let Some((head, rest)) = Head::parse(bytes) else { return false };
     let flags = head.flags;
-    let is_known = match head.version {
-        // The first release wrote the format of splits for followed files too.
-        1 => head.is_plain(rest),
-        2 | 4 | POSITION_VERSION_FOLLOWED => set_context(tail, &head, Fingerprint::default(), rest),
-        5 | POSITION_VERSION_FINGERPRINT => {
+    let is_known = match migrate::of_tail(head.version) {
+        None => head.is_plain(rest),
+        Some(POSITION_VERSION_FOLLOWED) => set_context(tail, &head, Fingerprint::default(), rest),
+        Some(POSITION_VERSION_FINGERPRINT) => {
             parse_fingerprint(rest).is_some_and(|(it, rest)| set_context(tail, &head, it, rest))
         }
-        POSITION_VERSION_TRAIL => parse_fingerprint(rest).is_some_and(|(fingerprint, rest)| {
-            let Some((trail, rest)) = Trail::parse(rest) else { return false };
-            let is_sound = set_context(tail, &head, fingerprint, rest);
-            (tail.read.trail, tail.read.is_restored) = (trail, true);
-            is_sound
-        }),
+        Some(POSITION_VERSION_TRAIL) => {
+            parse_fingerprint(rest).is_some_and(|(fingerprint, rest)| {
+                let Some((trail, rest)) = Trail::parse(rest) else { return false };
+                let is_sound = set_context(tail, &head, fingerprint, rest);
+                (tail.read.trail, tail.read.is_restored) = (trail, true);
+                is_sound
+            })
+        }
         _ => false,
     };
     if !is_known || flags >= FLAGS_MAX {
@@ -286,9 +286,9 @@ pub(crate) fn restore_discovery(known: &mut DiscoveredFiles, bytes: &[u8]) -> bo
 
 fn parse_known(bytes: &[u8]) -> Option<DiscoveredFiles> {
     let (version, rest) = bytes.split_first()?;
-    let (numbers, mut read) = match *version {
-        1 | 3 | KNOWN_VERSION => (rest, &[][..]),
-        2 | 4 | KNOWN_VERSION_READ => {
+    let (numbers, mut read) = match migrate::of_discovery(*version) {
+        KNOWN_VERSION => (rest, &[][..]),
+        KNOWN_VERSION_READ => {
             let (count, rest) = rest.split_first_chunk()?;
             let count = usize::try_from(u64::from_le_bytes(*count)).ok()?;
             rest.split_at_checked(count.checked_add(1)?.checked_mul(size_of::<u64>())?)?
