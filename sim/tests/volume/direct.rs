@@ -144,6 +144,12 @@ fn high_pressure_stops_sources_that_wait_for_a_partition_without_records() {
 }
 
 #[test]
+fn records_that_a_working_service_has_refused_are_no_outage_at_the_end_of_the_input() {
+    // The input ends while 22 of about 300 records repeat requests that the service refuses.
+    check(&scenario::run("large-state", 1_001_181, &Options::default()));
+}
+
+#[test]
 fn seeds_that_failed_stay_right() {
     let seeds = include_str!("../../regressions.txt");
     for line in seeds.lines().filter(|line| !line.starts_with('#')) {

@@ -33,6 +33,11 @@ impl FailureRun {
         self.among_answers = self.among_answers.saturating_add(u32::from(answers > before));
         self.seen = Some((since, answers));
     }
+
+    /// True if the first attempt has failed before this time.
+    pub(super) fn began_before(&self, time: Time) -> bool {
+        self.seen.is_some_and(|(since, _)| since < time)
+    }
 }
 
 /// The longest recent run of failures that has ended with an answer.

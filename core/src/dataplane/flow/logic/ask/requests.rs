@@ -105,6 +105,8 @@ pub(super) struct AskRequests<T: Record> {
     watermarks: VecDeque<EventTime>,
     /// How many requests the service has answered.
     answers: u64,
+    /// When the latest request was sent that the service has answered.
+    worked_at: Time,
     flow: FlowControl,
     flakiness: ServiceFlakiness,
     /// How many have failed since the last answer.
@@ -153,6 +155,7 @@ impl<T: Record> AskRequests<T> {
             clock: EventTime::MIN,
             watermarks: VecDeque::new(),
             answers: 0,
+            worked_at: Time::ZERO,
             failed_in_a_row: 0,
             last_failed: [None; 2],
             failing_since: Time::ZERO,
@@ -373,6 +376,7 @@ impl<T: Record> AskRequests<T> {
                     self.flakiness.on_answer(&held.extra.failures, now);
                 }
                 self.answers += 1;
+                self.worked_at = self.worked_at.max(open.asked_at);
                 (self.failed_in_a_row, io.first_answer) = (0, FirstAnswer::NotAwaited);
                 self.remembered.add(&open.request.content, &answer, now);
                 self.finish(open.number, Ok(answer));
@@ -495,7 +499,11 @@ impl<T: Record> AskRequests<T> {
         if now.since(since) >= SERVICE_SILENT_MAX_AT_END {
             let unanswered = self.asked.len() + self.waiting.len() + 1;
             let most = if self.answers == 0 { UNANSWERED_MAX_AT_FIRST } else { UNANSWERED_MAX };
-            return match unanswered < most {
+            // A record that the service has refused while it worked is not a sign of an outage.
+            let is_sign = |it: &&HeldRecord<T>| {
+                it.answer.is_none() && !it.extra.failures.began_before(self.worked_at)
+            };
+            return match self.held.values().filter(is_sign).take(most).count() < most {
                 true => Ok(false),
                 false => Err(format!(
                     "the input has ended, and the service of `{}` has answered none of the last \
