@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use gear_node::core::protocol::link::handshake::{Hello, Refusal, Welcome};
-use gear_node::core::cluster::master::state::State;
+use gear_node::core::link::handshake::{Hello, Refusal, Welcome};
+use gear_node::core::master::state::State;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
