@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use gear_core::app::EarlierRuns;
 use gear_core::common::collect::CollectMap;
 use gear_core::dataplane::checkpoint::history::Records;
-use gear_core::dataplane::checkpoint::record::{FOLDER, Record, number_of};
+use gear_core::dataplane::checkpoint::record::{FOLDER, Record, number_of, object_name};
 use gear_core::dataplane::checkpoint::{Log, LogError, LogEvent};
 use gear_core::effect::{Effect, StoreReply, StoreRequest};
 use gear_core::id::LogNumber;
@@ -78,6 +79,13 @@ pub(crate) async fn open(store: &dyn ObjectStore, log: &mut Log) -> Result<(), L
     }
 }
 
+/// When the job has finished. Without such a time it is the highest one, so that only the lengths
+/// of files show that they have changed.
+pub(crate) async fn finished_at(store: &dyn ObjectStore, runs: &EarlierRuns) -> WallTime {
+    let Some(number) = runs.finished() else { return WallTime(i64::MAX) };
+    written(store, &object_name(number)).await.unwrap_or(WallTime(i64::MAX))
+}
+
 /// When an object was written, by the clock of the store; `None` if the store does not say.
 pub(crate) async fn written(store: &dyn ObjectStore, name: &str) -> Option<WallTime> {
     let folder = name.rsplit_once('/').map(|(folder, _)| folder.into());
@@ -100,7 +108,7 @@ pub(crate) async fn ask(store: &dyn ObjectStore, request: StoreRequest) -> Store
 
 #[cfg(test)]
 mod tests {
-    use gear_core::dataplane::checkpoint::record::{Fence, Identity, object_name};
+    use gear_core::dataplane::checkpoint::record::{Fence, Identity};
     use gear_core::id::AppTerm;
     use object_store::memory::InMemory;
 

@@ -98,6 +98,11 @@ fn the_results_of_an_app_that_has_finished_are_not_taken_for_those_of_new_input(
     run(&cluster, "apply", &job).refused(&["in/b` is new", "gear-node submit"]);
     let declared = run(&cluster, "apply", &job[1..]).ok();
     assert!(declared.err.contains("in/b` is new"), "{declared:?}");
+    fs::remove_file(format!("{input}/b")).expect("it is ours");
+    says(run(&cluster, "apply", &job), "is unchanged");
+    // Without the commit log, nothing shows which input the results are of.
+    fs::remove_dir_all(cluster.path("checkpoints/apps")).expect("it is ours");
+    run(&cluster, "apply", &job).refused(&["it is not known whether its input has changed"]);
 }
 
 #[test]

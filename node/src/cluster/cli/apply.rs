@@ -12,6 +12,7 @@ use super::watch::Proof;
 use super::{CliError, CliResult, versions};
 use crate::cluster::client::Client;
 use crate::cluster::types::{Applied, ApplyAction, ApplyRequest, Submitted};
+use crate::job::process::{InputCheck, InputVerdict};
 
 /// How long the command waits for a leader, and for another change of the app. Such a change reads
 /// the state for at most 40 seconds, and then gives the old version 30 seconds to end.
@@ -44,12 +45,7 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
     if let Some(preview) = applied.preview.filter(|it| !it.problems.is_empty()) {
         return Err(CliError::Failed(preview.problems.join("\n")));
     }
-    if let Some(changes) = &applied.changed_input {
-        let stale = format!(
-            "`{}` has finished, and its input has changed since then: {changes}. The app does not \
-             read that: `gear-node submit` runs the job from the beginning",
-            applied.app.name
-        );
+    if let Some(stale) = applied.input.as_ref().and_then(|it| stale(&applied.app.name, it)) {
         // Without `--wait`, the user asks for an app and not for its results.
         if what.app.wait {
             return Err(CliError::Failed(stale));
@@ -76,6 +72,19 @@ pub(super) async fn run(client: &Client, what: &Apply, mut out: Output<'_>) -> C
     };
     // With `--json`, print only the first result: scripts expect one JSON value.
     if out.json { show(Output::new(&mut std::io::sink(), false)) } else { show(out) }
+}
+
+/// Why the results of a finished app may not be those of its present input. None if they are.
+fn stale(name: &str, InputCheck { verdict, detail }: &InputCheck) -> Option<String> {
+    let what = match verdict {
+        InputVerdict::Same => return None,
+        InputVerdict::Changed => "its input has changed since then",
+        InputVerdict::Unknown => "it is not known whether its input has changed since then",
+    };
+    Some(format!(
+        "`{name}` has finished, and {what}: {detail}. The app reads nothing more: `gear-node \
+         submit` runs the job from the beginning"
+    ))
 }
 
 /// Sends the declaration until the cluster has decided about it.

@@ -18,7 +18,7 @@ use super::children::ProcessGroup;
 use super::environment::{chosen, environment};
 use crate::cluster::types::REQUEST_TIME_MAX;
 use crate::job::process::question::{ANSWER_PREFIX, DESCRIBE};
-use crate::job::process::{Description, FinishedLog, InputFile, JobQuestion, Outline};
+use crate::job::process::{Description, FinishedLog, InputCheck, InputFile, JobQuestion, Outline};
 
 /// Time limit for a description: the binary only builds the job's graph. It ends before the request
 /// does, so that the client gets the reason.
@@ -126,15 +126,17 @@ pub(crate) async fn output_obstacle(binary: &Path, arguments: &[String]) -> Opti
     ask(JobQuestion::Obstacle, binary, arguments, String::new()).await.flatten()
 }
 
-/// Runs a binary, to find out how the input of its job has changed since the job has finished. None
-/// if it is the same, or if the binary gives no answer.
-pub(crate) async fn changed_input(
+/// Runs a binary, to find out whether the input of its job has changed since the job has finished.
+pub(crate) async fn check_input(
     binary: &Path,
     arguments: &[String],
     log: &FinishedLog,
-) -> Option<String> {
+) -> InputCheck {
     let log = serde_json::to_string(log).expect("it is plain data");
-    ask(JobQuestion::ChangedInput, binary, arguments, log).await.flatten()
+    ask(JobQuestion::ChangedInput, binary, arguments, log).await.unwrap_or_else(|| {
+        let most = LOOK_TIMEOUT.as_secs();
+        InputCheck::unknown(format!("its program has failed, or has not answered within {most} s"))
+    })
 }
 
 /// Runs a binary, to find out which files on HDFS its job reads: the largest ones. Empty if the

@@ -7,7 +7,7 @@ mod environment;
 mod store;
 mod table;
 
-pub(crate) use ask::{changed_input, input_files, misfits, output_obstacle, streams};
+pub(crate) use ask::{check_input, input_files, misfits, output_obstacle, streams};
 pub(crate) use children::{ChildConfig, Children};
 pub(crate) use environment::pass_variables;
 pub(crate) use store::FoundStore;

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{ChangePreview, SubmitRequest, Submitted};
+use crate::job::process::InputCheck;
 
 /// An app as it is to be.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -47,8 +48,8 @@ pub(crate) struct Applied {
     pub(crate) differences: Vec<String>,
     /// The app that runs from now on. In a dry run it is the present one, or has the number 0.
     pub(crate) app: Submitted,
-    /// How the input has changed since the app has finished. Its results lack these changes.
-    pub(crate) changed_input: Option<String>,
+    /// Whether the input is still the one that the app has read. Null unless it has finished.
+    pub(crate) input: Option<InputCheck>,
     /// What another version would do; only in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) preview: Option<ChangePreview>,

@@ -3,7 +3,6 @@
 use gear_connectors::files;
 use gear_core::api::Files;
 use gear_core::app::{AppPlan, EarlierRuns, NextRun, RerunRefusal, SourceError};
-use gear_core::dataplane::checkpoint::record::object_name;
 use gear_core::dsl::Job;
 use gear_core::effect::Level;
 use gear_core::time::WallTime;
@@ -34,12 +33,7 @@ impl Earlier {
                 return Err(RunError::HalfRemoved);
             }
             let runs = EarlierRuns::of(&records);
-            let written = match runs.finished() {
-                Some(number) => commit_log::written(store, &object_name(number)).await,
-                None => None,
-            };
-            // Without a time, only the lengths of files show that they have changed.
-            Ok(Self { runs, finished: written.unwrap_or(WallTime(i64::MAX)) })
+            Ok(Self { finished: commit_log::finished_at(store, &runs).await, runs })
         })
     }
 

@@ -14,7 +14,7 @@ use gear_core::protocol::control::TargetId;
 use gear_core::protocol::link::handshake::{VERSIONS, Versions};
 use serde::{Deserialize, Serialize};
 
-use super::finished::changed_input;
+use super::finished::check_input;
 use super::input::input_files;
 use super::outline::print_outline;
 use super::question::{JobQuestion, print_answer};
@@ -75,7 +75,7 @@ pub(crate) fn answer(question: JobQuestion, name: &str, called: &ParsedCommand<'
         JobQuestion::Description => print_answer(&description(name, called, &built)),
         JobQuestion::Outline => print_outline(name, &(called.command)()),
         JobQuestion::Obstacle => print_answer(&output_obstacle(&built)),
-        JobQuestion::ChangedInput => print_answer(&changed_input(&built)),
+        JobQuestion::ChangedInput => print_answer(&check_input(&built)),
         JobQuestion::Input => print_answer(&input_files(&built)),
         JobQuestion::Streams => print_answer(&stream_types(&built, called.options_of_tasks())),
         JobQuestion::Misfits => print_answer(&misfits(&called.program(&built))),

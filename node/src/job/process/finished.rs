@@ -1,7 +1,9 @@
 //! How the input of a job has changed since it has finished, as its binary says it.
 
+use std::fmt::Display;
+
 use gear_connectors::driver::Registry;
-use gear_core::app::{EarlierRuns, RerunRefusal};
+use gear_core::app::{EarlierRuns, NextRun, RerunRefusal};
 use gear_core::dataplane::checkpoint::Record;
 use gear_core::dataplane::checkpoint::history::Records;
 use gear_core::dsl::Job;
@@ -23,31 +25,68 @@ impl FinishedLog {
     pub(crate) async fn read(
         store: &dyn object_store::ObjectStore,
     ) -> Result<Option<Self>, String> {
-        use gear_core::dataplane::checkpoint::record::object_name;
-
         use crate::runtime::commit_log;
 
         let records = commit_log::records(store).await?;
-        let Some(last) = EarlierRuns::of(&records).finished() else { return Ok(None) };
-        // Without a time, only the lengths of files show that they have changed.
-        let written = commit_log::written(store, &object_name(last)).await;
+        let runs = EarlierRuns::of(&records);
+        if runs.finished().is_none() {
+            return Ok(None);
+        }
         let encoded = |(number, it): (_, Result<Record, _>)| Some((number, it.ok()?.encode()));
         Ok(Some(Self {
             records: records.into_iter().filter_map(encoded).collect(),
-            finished_micros: written.map_or(i64::MAX, |it| it.0),
+            finished_micros: commit_log::finished_at(store, &runs).await.0,
         }))
     }
 }
 
-/// How the input has changed since the run on standard input has finished: the end of a sentence.
-pub(super) fn changed_input(job: &Job) -> Option<String> {
-    let log: FinishedLog = serde_json::from_reader(std::io::stdin().lock()).ok()?;
+/// Whether the input of a job is still the one with which it has finished.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
+pub(crate) struct InputCheck {
+    /// The result of the comparison.
+    pub(crate) verdict: InputVerdict,
+    /// What has changed, or why that is not known; empty if the input is the same.
+    pub(crate) detail: String,
+}
+
+/// How the input of a job compares with the one that it has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "server", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum InputVerdict {
+    /// The results are those of the present input.
+    Same,
+    /// The results lack changes of the input.
+    Changed,
+    /// The two could not be compared.
+    Unknown,
+}
+
+impl InputCheck {
+    pub(crate) fn unknown(why: impl Display) -> Self {
+        Self { verdict: InputVerdict::Unknown, detail: why.to_string() }
+    }
+}
+
+/// Compares the input with that of the finished run on standard input.
+pub(super) fn check_input(job: &Job) -> InputCheck {
+    let log: FinishedLog = match serde_json::from_reader(std::io::stdin().lock()) {
+        Ok(log) => log,
+        Err(error) => return InputCheck::unknown(format!("the commit log is unreadable: {error}")),
+    };
     let records: Records =
         log.records.iter().map(|(number, it)| (*number, Record::decode(it))).collect();
     let mut files = crate::runtime::drivers::files(&Registry::of(job)).only_look();
     let at = WallTime(log.finished_micros);
     match EarlierRuns::of(&records).next(job, at, &mut files, &mut |_, _| Ok(None)) {
-        Err(RerunRefusal::InputChanged(changes)) => Some(changes),
-        _ => None,
+        Ok(NextRun::Continue) => InputCheck { verdict: InputVerdict::Same, detail: String::new() },
+        Ok(NextRun::StartOver | NextRun::CloseThenStartOver) => {
+            InputCheck::unknown("one of its sources cannot be read twice")
+        }
+        Err(RerunRefusal::InputChanged(detail)) => {
+            InputCheck { verdict: InputVerdict::Changed, detail }
+        }
+        Err(error) => InputCheck::unknown(error),
     }
 }

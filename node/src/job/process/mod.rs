@@ -17,7 +17,7 @@ pub(crate) mod watchdog;
 pub(crate) use describe::Description;
 pub(crate) use describe::answer;
 #[cfg(feature = "server")]
-pub(crate) use finished::FinishedLog;
+pub(crate) use finished::{FinishedLog, InputCheck, InputVerdict};
 #[cfg(feature = "server")]
 pub(crate) use input::InputFile;
 pub(crate) use outline::print_outline;

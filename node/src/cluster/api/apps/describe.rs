@@ -10,9 +10,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::binaries;
 use crate::cluster::api::{Backend, Digest};
-use crate::cluster::supervisor::{changed_input, input_files, misfits, output_obstacle, streams};
+use crate::cluster::supervisor::{check_input, input_files, misfits, output_obstacle, streams};
 use crate::cluster::types::errors::{Code, Problem};
-use crate::job::process::{Description, FinishedLog, InputFile, Outline};
+use crate::job::process::{Description, FinishedLog, InputCheck, InputFile, Outline};
 
 /// How many binaries run at once to describe their jobs: each is a process.
 const AT_ONCE: usize = 2;
@@ -143,12 +143,21 @@ impl Describer {
         output_obstacle(&path, arguments).await
     }
 
-    /// How the input of an app has changed since its job has finished, as far as this node can see.
-    /// None if the job has not finished.
-    pub(crate) async fn changed_input(&self, spec: &AppSpec) -> Option<String> {
-        let log = FinishedLog::read(&*self.backend.checkpoints().app(&spec.state)).await.ok()??;
-        let (path, _turn) = self.turn(Digest::from_bytes(&spec.binary)?).await.ok()?;
-        changed_input(&path, &spec.arguments, &log).await
+    /// Whether the input of an app has changed since its job has finished. None if the job has not
+    /// finished. A node that cannot run the app may see other files, so it does not judge them.
+    pub(crate) async fn check_input(&self, spec: &AppSpec, runs_here: bool) -> Option<InputCheck> {
+        let log = match FinishedLog::read(&*self.backend.checkpoints().app(&spec.state)).await {
+            Ok(log) => log?,
+            Err(error) => return Some(InputCheck::unknown(error)),
+        };
+        let Some(digest) = Digest::from_bytes(&spec.binary).filter(|_| runs_here) else {
+            let why = "this node cannot run the app, and may see other files than a worker";
+            return Some(InputCheck::unknown(why));
+        };
+        Some(match self.turn(digest).await {
+            Ok((path, _turn)) => check_input(&path, &spec.arguments, &log).await,
+            Err(problem) => InputCheck::unknown(problem.detail),
+        })
     }
 
     /// The files on HDFS that the job of an app reads. Empty if they are not known.

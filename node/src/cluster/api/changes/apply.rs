@@ -20,6 +20,7 @@ use crate::cluster::api::nodes::incidents::Replaced;
 use crate::cluster::api::{Api, precedence};
 use crate::cluster::types::errors::{Code, Problem};
 use crate::cluster::types::{Applied, ApplyAction, ApplyRequest, SubmitRequest};
+use crate::job::process::InputCheck;
 
 /// Makes an app what the request declares, by its name. It is harmless to repeat the request. What
 /// is left out gets its default, but the parallelism, the executors and their memory stay.
@@ -34,7 +35,7 @@ pub(crate) async fn apply(
     let number = present.as_ref().map(|it| it.app);
     let unchanged = |action| {
         let app = submitted(number.unwrap_or_default().0, &spec.name, &job);
-        Applied { action, differences: Vec::new(), app, changed_input: None, preview: None }
+        Applied { action, differences: Vec::new(), app, input: None, preview: None }
     };
     let applied = match present.clone() {
         Some(app) => replace(&api, &request, app, &all, unchanged(ApplyAction::Nothing)).await,
@@ -83,10 +84,10 @@ async fn start(
         Some(before) => StateFolder::Of(Box::new(submit::continued(api, before).await?)),
         None => declared_state(api, &applied.app.name, app.from.as_deref()).await?,
     };
-    let (action, from, changed_input) = match &state {
+    let (action, from, input) = match &state {
         StateFolder::Of(before) => {
             let spec = AppSpec { state: before.state.clone(), ..spec.clone() };
-            (ApplyAction::Resume, None, changed_input(api, &spec).await?)
+            (ApplyAction::Resume, None, check_input(api, &spec).await?)
         }
         _ => (ApplyAction::Submit, app.from.clone(), None),
     };
@@ -95,16 +96,13 @@ async fn start(
         true => submit::preview(api, request, state).await?,
         false => submit::start(api, None, request, state).await?,
     };
-    Ok(Applied { action, app, changed_input, ..applied })
+    Ok(Applied { action, app, input, ..applied })
 }
 
-/// How the input of an app has changed since it has finished. A node that cannot run the app may
-/// see other files, so it does not judge them.
-async fn changed_input(api: &Api, spec: &AppSpec) -> Result<Option<String>, Problem> {
-    if !submit::runs_here(spec, &api.cluster().await?, api.backend().here().node) {
-        return Ok(None);
-    }
-    Ok(api.describer().changed_input(spec).await)
+/// Whether the input of an app has changed since it has finished. None if it has not finished.
+async fn check_input(api: &Api, spec: &AppSpec) -> Result<Option<InputCheck>, Problem> {
+    let runs_here = submit::runs_here(spec, &api.cluster().await?, api.backend().here().node);
+    Ok(api.describer().check_input(spec, runs_here).await)
 }
 
 /// Replaces an app by the declared version, unless it runs that already.
@@ -131,8 +129,9 @@ async fn replace(
             Reconciliation::Change(kind, asked, differences) => (kind, asked, differences),
             Reconciliation::Nothing if app.outcome.is_none() => return Ok(applied),
             Reconciliation::Nothing => {
-                let changed_input = changed_input(api, &app.spec).await?;
-                return Ok(Applied { changed_input, ..applied });
+                let lost = || InputCheck::unknown("the checkpoint store has lost its last epoch");
+                let input = Some(check_input(api, &app.spec).await?.unwrap_or_else(lost));
+                return Ok(Applied { input, ..applied });
             }
             _ => return Ok(Applied { action: ApplyAction::Wait, ..applied }),
         };
