@@ -119,8 +119,8 @@ export type AppWhy = {
 export type Applied = {
   action: ApplyAction;
   app: Submitted;
-  changed_input: string | null;
   differences: string[];
+  input: InputCheck | null;
   preview: ChangePreview | null;
 };
 export type ApplyAction = "submit" | "resume" | "update" | "scale" | "nothing" | "wait";
@@ -267,6 +267,11 @@ export type Incidents = {
   incidents: Incident[];
   missing: string[];
 };
+export type InputCheck = {
+  detail: string;
+  verdict: InputVerdict;
+};
+export type InputVerdict = "same" | "changed" | "unknown";
 export type JobDescription = {
   arguments: string[];
   engine: string;
@@ -612,6 +617,7 @@ export type VersionInfo = {
   binary: string;
   committed: number;
   executors: number;
+  in_trouble: boolean;
   on_probation: boolean;
   reason: string;
   state: AppState;

@@ -8,7 +8,7 @@ use gear_core::protocol::link::handshake::VERSIONS;
 use gear_tests::{repository_files, root};
 
 /// The version, and the digest of the definitions that belong to it.
-const DIGESTED: (u16, u64) = (16, 0xc192_0642_4d5d_4091);
+const DIGESTED: (u16, u64) = (16, 0xc95d_fc45_5a5e_9851);
 
 /// Types outside of `core` that a node and the processes of jobs exchange.
 const OF_CHILDREN: [&str; 3] = [

@@ -220,6 +220,7 @@ mod tests {
         let (outcome, app_master, restarts) = (None, None, 0);
         AppStatus {
             is_on_probation: false,
+            is_in_trouble: false,
             app,
             name,
             term,

@@ -502,6 +502,9 @@ pub struct AppStatus {
     pub restarts: u64,
     /// See [`AppReport::is_on_probation`]. Only the leader knows it.
     pub is_on_probation: bool,
+    /// True if a task has failed or warned, and the app has not made progress since. Only the
+    /// leader knows it.
+    pub is_in_trouble: bool,
 }
 
 /// What the masters know about the cluster.

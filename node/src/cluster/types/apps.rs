@@ -98,6 +98,8 @@ pub(crate) struct VersionInfo {
     /// True if it is new, and has not committed records yet, most of them accepted. If it fails
     /// now, the version before runs again.
     pub on_probation: bool,
+    /// True if a task has failed or warned, and the version has not made progress since.
+    pub in_trouble: bool,
 }
 
 /// What was submitted.

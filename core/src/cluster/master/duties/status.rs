@@ -33,6 +33,8 @@ impl<F: Faults> LeaderMemory<F> {
             }
             status.committed = self.apps.last_committed(id, app);
             status.is_on_probation = self.apps.is_on_probation(id);
+            let heard = self.apps.heard_master(id, app.term()).filter(|_| app.outcome.is_none());
+            status.is_in_trouble = heard.is_some_and(|it| !it.trouble.is_empty());
             if let (Some(grant), Some(master)) = (&mut status.app_master, &app.master) {
                 let master = master.get();
                 let process = ProcessId { app: id, role: Role::AppMaster(master.term) };
@@ -107,6 +109,7 @@ pub(in crate::cluster::master) fn status(id: AppId, app: &App) -> AppStatus {
             .map(|place| Grant { worker: place.worker, state: ProcessState::Starting }),
         restarts: app.restarts(),
         is_on_probation: false,
+        is_in_trouble: false,
     }
 }
 

@@ -142,6 +142,7 @@ fn an_app_whose_tasks_fail_for_hours_is_shown_as_waiting() {
         world.run(SECOND);
         let status = status(&mut world, app);
         assert_eq!((status.outcome, &status.waiting), (None, &trouble.text));
+        assert_eq!(status.is_in_trouble, waits);
         let state = status.app_master.expect("it has a place").state;
         assert_eq!(state == ProcessState::Starting, waits, "{state:?}");
     }

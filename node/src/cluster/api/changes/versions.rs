@@ -151,7 +151,7 @@ pub(crate) async fn versions(
     let app = shown_as_scaled(&api, api.app(&app).await?).await;
     let (all, _) = api.apps().await?;
     let info = |Version { status, spec, worked, .. }: Version<'_>| {
-        let on_probation = status.is_on_probation;
+        let (on_probation, in_trouble) = (status.is_on_probation, status.is_in_trouble);
         let AppSummary { app, state, reason, committed, .. } = AppSummary::from(status);
         let AppSpec { binary, arguments, executors, .. } = spec;
         let (binary, arguments) = (hex(&binary), shown_arguments(arguments, &user));
@@ -165,6 +165,7 @@ pub(crate) async fn versions(
             committed,
             worked,
             on_probation,
+            in_trouble,
         }
     };
     Ok(Json(Versions::of(&app, &all).all.into_iter().map(info).collect()))

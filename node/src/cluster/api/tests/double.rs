@@ -171,6 +171,7 @@ impl Double {
 fn status(app: AppId, name: &str) -> AppStatus {
     AppStatus {
         is_on_probation: false,
+        is_in_trouble: false,
         app,
         name: name.into(),
         term: AppTerm(2),

@@ -27,8 +27,8 @@ use crate::cluster::types::{
 };
 use crate::dashboard::activity::SILENCE;
 
-/// Time between two checks of an app while waiting for its end.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Time between two looks at an app for which a command waits.
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Time between two looks at logs that are followed.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
