@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use http_body_util::BodyExt as _;
+use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -17,6 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use tokio_io_timeout::TimeoutWriter;
 
 use super::http::{Request, Response};
 use super::rest::{NOT_FOUND, Server};
@@ -28,6 +29,10 @@ use crate::runtime::drivers::erased;
 pub(super) const CONNECTIONS_MAX: usize = 64;
 /// Maximum size of the head of a request in bytes: a browser sends less than 1 KiB.
 const HEAD_BYTES_MAX: usize = 64 * 1_024;
+/// Maximum size of the body of a request in bytes. No endpoint needs one.
+const BODY_BYTES_MAX: usize = 64 * 1_024;
+/// How long a client may read nothing of an answer. Then its connection is closed.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
 /// Time within which a request has to arrive.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long the end of the job waits until the pages have got their last event.
@@ -95,7 +100,9 @@ async fn exchange(stream: TcpStream, place: Connection, server: Server) {
     let mut http = http1::Builder::new();
     http.keep_alive(false).half_close(true).max_buf_size(HEAD_BYTES_MAX);
     http.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIME_MAX);
-    let mut served = pin!(http.serve_connection(TokioIo::new(stream), service));
+    let mut stream = TimeoutWriter::new(stream);
+    stream.set_timeout(Some(WRITE_TIME_MAX));
+    let mut served = pin!(http.serve_connection(TokioIo::new(Box::pin(stream)), service));
     let answered = tokio::select! {
         answered = served.as_mut() => answered,
         // Browsers keep connections ready without sending anything.
@@ -110,15 +117,14 @@ async fn exchange(stream: TcpStream, place: Connection, server: Server) {
     }
 }
 
-async fn answer(server: Server, client: IpAddr, request: Request, mut body: Incoming) -> Response {
-    // If a part of a request is unread when its connection is closed, the answer can be lost.
-    let _ =
-        timeout(REQUEST_TIME_MAX, async { while let Some(Ok(_)) = body.frame().await {} }).await;
+async fn answer(server: Server, client: IpAddr, request: Request, body: Incoming) -> Response {
     if !may_ask(client, request.path()) {
         return NOT_FOUND.because(
             "other machines can only read /health, /ready and /metrics: forward the port with \
              `ssh -L` or `kubectl port-forward`",
         );
     }
+    // If a part of a request is unread when its connection is closed, the answer can be lost.
+    let _ = timeout(REQUEST_TIME_MAX, Limited::new(body, BODY_BYTES_MAX).collect()).await;
     server.answer(&request).await.unwrap_or_else(|refusal| refusal)
 }

@@ -112,6 +112,34 @@ fn every_form_of_a_request_is_answered_and_a_refusal_names_the_scheme() {
 }
 
 #[test]
+fn a_target_may_be_a_whole_url_and_follow_an_empty_line() {
+    let (dashboard, _folder) = start();
+    for (target, status) in [
+        ("HTTP://[::1]?a=b", 200),
+        ("http://localhost:7490/health?a=b", 200),
+        ("http://other.example/health?a=b", 421),
+        ("/ui/http://x?a=b", 404),
+    ] {
+        let request = format!("\r\nGET {target}");
+        assert_eq!(ask(&dashboard, &request, "host: localhost\r\n").0, status, "{target}");
+    }
+}
+
+#[test]
+fn a_head_or_a_body_without_an_end_is_cut_off() {
+    let (dashboard, _folder) = start();
+    let long_body = "POST /health HTTP/1.1\r\ncontent-length: 1000000000000\r\n\r\n";
+    for begin in ["GET / HTTP/1.1\r\na: ", long_body] {
+        let mut stream = TcpStream::connect(dashboard.address).expect("it listens");
+        stream.write_all(begin.as_bytes()).expect("it reads");
+        // The buffers of the two sockets hold some MiB.
+        let piece = vec![b'a'; 1 << 20];
+        let mebibytes = (0..64).take_while(|_| stream.write_all(&piece).is_ok()).count();
+        assert!(mebibytes < 64, "{begin}");
+    }
+}
+
+#[test]
 fn the_answers_are_those_of_a_node() {
     let (dashboard, _folder) = start();
     let token = authorization(&dashboard);
