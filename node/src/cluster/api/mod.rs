@@ -18,7 +18,7 @@ use gear_core::dataplane::checkpoint::history::{History, settle};
 use gear_core::id::{AppId, AppTerm, NodeId, RequestId};
 use gear_core::protocol::control::{
     AppOutcome, AppStatus, AutoscalingStatus, ClientRequest, ClusterStatus, HealthStatus,
-    ProcessId, ProcessState, Reply, Role,
+    ProcessId, Reply, Role,
 };
 
 use crate::cluster::metrics::Metrics;
@@ -273,16 +273,11 @@ impl Api {
     }
 }
 
-/// Words the reasons of an app for a cluster.
+/// Words for a cluster what an app master has reported, which `core` has sent as it was.
 fn word_for_cluster(app: &mut AppStatus) {
     for_cluster(&mut app.waiting);
     if let Some(AppOutcome::Failed { reason }) = &mut app.outcome {
         for_cluster(reason);
-    }
-    for grant in app.executors.values_mut().chain(&mut app.app_master) {
-        if let ProcessState::Exited { reason } = &mut grant.state {
-            for_cluster(&mut reason.text);
-        }
     }
 }
 

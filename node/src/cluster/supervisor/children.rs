@@ -129,8 +129,7 @@ impl gear_net::Children for Children {
         let asked = config.table.starts(process, launch);
         self.tasks.spawn_local(async move {
             let child = ChildProcess { config, process, launch, events };
-            let mut reason = child.run(order, asked, &end).await;
-            for_cluster(&mut reason.text);
+            let reason = child.run(order, asked, &end).await;
             let reason = Reason { text: shortened(reason.text), ..reason };
             child.note(|info| {
                 info.state = ChildState::Exited { reason: reason.clone(), at: SystemTime::now() };
