@@ -317,7 +317,7 @@ fn after_an_outage_the_oldest_records_are_asked_about_first() {
 }
 
 /// A task that repeats no request, as long as the service works.
-fn without_retries(at_once: usize) -> Rig {
+pub(crate) fn without_retries(at_once: usize) -> Rig {
     let plane = Plane::of(true, |numbers: Stream<u64>| {
         numbers.ask("a", double).retries(0).at_once(at_once).sink("out", drain());
     });

@@ -105,8 +105,8 @@ pub(super) struct AskRequests<T: Record> {
     watermarks: VecDeque<EventTime>,
     /// How many requests the service has answered.
     answers: u64,
-    /// When the latest request was sent that the service has answered.
-    worked_at: Time,
+    /// How many it had answered when the last records of the input were found to be to blame.
+    blamed_records_at: Option<u64>,
     flow: FlowControl,
     flakiness: ServiceFlakiness,
     /// How many have failed since the last answer.
@@ -155,7 +155,7 @@ impl<T: Record> AskRequests<T> {
             clock: EventTime::MIN,
             watermarks: VecDeque::new(),
             answers: 0,
-            worked_at: Time::ZERO,
+            blamed_records_at: None,
             failed_in_a_row: 0,
             last_failed: [None; 2],
             failing_since: Time::ZERO,
@@ -373,10 +373,9 @@ impl<T: Record> AskRequests<T> {
                     self.waiting.make_contiguous().sort_unstable();
                 }
                 if let Some(held) = self.held.get(&open.number) {
-                    self.flakiness.on_answer(&held.extra.failures, now);
+                    self.flakiness.on_answer(&held.extra.failures, open.asked_at, now);
                 }
                 self.answers += 1;
-                self.worked_at = self.worked_at.max(open.asked_at);
                 (self.failed_in_a_row, io.first_answer) = (0, FirstAnswer::NotAwaited);
                 self.remembered.add(&open.request.content, &answer, now);
                 self.finish(open.number, Ok(answer));
@@ -497,28 +496,38 @@ impl<T: Record> AskRequests<T> {
         // At the end all records wait at the same time, because the job waits for the last one.
         let since = self.ended_at.map_or(now, |ended| ended.max(self.failing_since));
         if now.since(since) >= SERVICE_SILENT_MAX_AT_END {
-            let unanswered = self.asked.len() + self.waiting.len() + 1;
-            let most = if self.answers == 0 { UNANSWERED_MAX_AT_FIRST } else { UNANSWERED_MAX };
-            // A record that the service has refused while it worked is not a sign of an outage.
-            let is_sign = |it: &&HeldRecord<T>| {
-                it.answer.is_none() && !it.extra.failures.began_before(self.worked_at)
-            };
-            return match self.held.values().filter(is_sign).take(most).count() < most {
-                true => Ok(false),
-                false => Err(format!(
-                    "the input has ended, and the service of `{}` has answered none of the last \
-                     {unanswered} records for {} seconds, the last time with: {reason}. Start the \
-                     job again when the service works. {NO_RESULT}",
-                    self.operator,
-                    SERVICE_SILENT_MAX_AT_END.as_secs()
-                )),
-            };
+            if !self.is_outage_at_end() {
+                return Ok(false);
+            }
+            return Err(format!(
+                "the input has ended, and the service of `{}` has answered none of the last {} \
+                 records for {} seconds, the last time with: {reason}. Start the job again when \
+                 the service works. {NO_RESULT}",
+                self.operator,
+                self.asked.len() + self.waiting.len() + 1,
+                SERVICE_SILENT_MAX_AT_END.as_secs()
+            ));
         }
         self.held.get_mut(&open.number).into_iter().for_each(|it| it.extra.is_put_off = true);
         if is_silent {
             self.warn(reason, io);
         }
         Ok(true)
+    }
+
+    /// True if the service is to blame, because many of the last records have no answer.
+    fn is_outage_at_end(&mut self) -> bool {
+        // Only another answer can change the verdict, and the count reads all records.
+        if self.blamed_records_at == Some(self.answers) {
+            return false;
+        }
+        let most = if self.answers == 0 { UNANSWERED_MAX_AT_FIRST } else { UNANSWERED_MAX };
+        let is_sign = |it: &&HeldRecord<T>| {
+            it.answer.is_none() && !self.flakiness.has_refused(&it.extra.failures)
+        };
+        let is_outage = self.held.values().filter(is_sign).nth(most - 1).is_some();
+        self.blamed_records_at = (!is_outage).then_some(self.answers);
+        is_outage
     }
 
     /// Counts a failure, and tells the user if there are many.
@@ -528,7 +537,7 @@ impl<T: Record> AskRequests<T> {
             self.last_failed[1] = Some(other);
         }
         if let Some(held) = self.held.get_mut(&number) {
-            held.extra.failures.add(self.answers, now);
+            held.extra.failures.add(self.answers, reason, now);
         }
         if self.failed_in_a_row == 0 {
             self.failing_since = now;
