@@ -307,13 +307,13 @@ new_postgres_data() {
 }
 
 # Replaces the shell with PostgreSQL. Of two options `-D` the last one counts, so the first one can mark
-# the process as it does for Java.
+# the process as it does for Java. After a crash, a sync of each file of many databases can take minutes.
 postgres_main() {
   set_postgres
   cd /
   exec "${as_owner[@]}" "$postgres/postgres" "-Dgear.server=$dir/postgres" -D "$dir/postgres/data" \
     -h 127.0.0.1 -p "$POSTGRES" -k '' -c wal_level=logical -c ssl=on \
-    -c ssl_cert_file=../server.crt -c ssl_key_file=../server.key
+    -c ssl_cert_file=../server.crt -c ssl_key_file=../server.key -c recovery_init_sync_method=syncfs
 }
 
 # Makes an empty bucket, which is a folder.
