@@ -74,6 +74,12 @@ impl ChunkReader {
         while missing > 0 || is_nested {
             if self.page.left == 0 {
                 let Some(page) = self.pages.get_next_page()? else { break };
+                if self.has_packed_levels(&page) {
+                    return wrong(
+                        "its nulls have the old encoding `BIT_PACKED`, whose bits writers have put \
+                         in different orders; write the file again with the program that made it",
+                    );
+                }
                 self.open(page).map_or_else(damaged, Ok)?;
                 continue;
             }
@@ -94,6 +100,15 @@ impl ChunkReader {
         self.has_nulls && self.definitions.get(at).is_some_and(is_low)
     }
 
+    #[expect(deprecated, reason = "old files have it")]
+    fn has_packed_levels(&self, page: &Page) -> bool {
+        let Page::DataPage { rep_level_encoding, def_level_encoding, .. } = page else {
+            return false;
+        };
+        self.column.max_rep_level() > 0 && *rep_level_encoding == Encoding::BIT_PACKED
+            || self.column.max_def_level() > 0 && *def_level_encoding == Encoding::BIT_PACKED
+    }
+
     fn open(&mut self, page: Page) -> Option<()> {
         let (left, encoding) = (page.num_values() as usize, page.encoding());
         let widths = [self.column.max_rep_level(), self.column.max_def_level()];
@@ -105,16 +120,9 @@ impl ChunkReader {
             Page::DataPage { rep_level_encoding, def_level_encoding, .. } => {
                 let encodings = [rep_level_encoding, def_level_encoding];
                 for index in (0..2).filter(|index| widths[*index] > 0) {
-                    let width = widths[index];
-                    levels[index] = Some(match encodings[index] {
-                        Encoding::RLE => HybridDecoder::new(take_counted(&mut bytes)?, width)?,
-                        #[expect(deprecated, reason = "old files have it")]
-                        Encoding::BIT_PACKED => {
-                            let len = (left * width as usize).div_ceil(8);
-                            HybridDecoder::of_packed(take(&mut bytes, len)?, width)
-                        }
-                        _ => return None,
-                    });
+                    (encodings[index] == Encoding::RLE).then_some(())?;
+                    levels[index] =
+                        Some(HybridDecoder::new(take_counted(&mut bytes)?, widths[index])?);
                 }
             }
             Page::DataPageV2 { rep_levels_byte_len, def_levels_byte_len, .. } => {

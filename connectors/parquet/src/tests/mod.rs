@@ -465,3 +465,14 @@ fn a_group_in_an_old_list_is_its_item_by_the_rules_of_the_format() {
         assert_eq!(plan.part(*items).kind(), item, "{list}");
     }
 }
+
+#[test]
+fn levels_whose_order_of_bits_is_unknown_are_refused() {
+    let lines = [Line { sku: None, sizes: Vec::new() }];
+    let mut bytes = file(&lines, None);
+    assert_eq!(read::<Line>(&bytes, usize::MAX).unwrap(), lines);
+    // In the header of a page, both kinds of levels have the encoding 3, in Thrift's zigzag form.
+    let at = bytes.windows(4).position(|it| it == b"\x15\x06\x15\x06").unwrap();
+    bytes[at + 1] = 8;
+    assert!(read::<Line>(&bytes, usize::MAX).unwrap_err().contains("`BIT_PACKED`"));
+}
