@@ -9,6 +9,7 @@ use object_store::aws::AmazonS3ConfigKey as Key;
 const OF_KEYS: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_WEB_IDENTITY_TOKEN_FILE"];
 const OF_CONTAINER: [&str; 2] =
     ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];
+const CONTAINER_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 /// The entries of a profile whose keys come from a login or from another program.
 const INDIRECT: [&str; 5] =
     ["role_arn", "sso_session", "sso_start_url", "credential_process", "login_session"];
@@ -43,6 +44,15 @@ pub(super) fn settings(
     if entries.is_empty() && chosen.is_some() && !has_keys {
         return Err(format!(
             "AWS_PROFILE names `{name}`, but neither ~/.aws/credentials nor ~/.aws/config has it"
+        ));
+    }
+    // `object_store` would ask the machine's metadata service instead, which has another role.
+    let is_token_missing = has(&OF_CONTAINER[1..]) && !has(&[OF_CONTAINER[0], CONTAINER_TOKEN]);
+    if has_keys && !has(&OF_KEYS) && is_token_missing {
+        return Err(format!(
+            "Gear takes keys from {} only with a token in {CONTAINER_TOKEN}; set that, or give the \
+             job other keys",
+            OF_CONTAINER[1]
         ));
     }
     let mut wanted = Vec::new();
@@ -122,5 +132,8 @@ mod tests {
     fn a_profile_that_cannot_be_used_is_not_replaced_by_another() {
         assert!(found(&[("AWS_PROFILE", "lkae")]).unwrap_err().contains("`lkae`"));
         assert!(found(&[("AWS_PROFILE", "login")]).unwrap_err().contains("export-credentials"));
+        let container = [("AWS_PROFILE", "none"), (OF_CONTAINER[1], "http://127.0.0.1:1")];
+        assert!(found(&container).unwrap_err().contains(CONTAINER_TOKEN));
+        assert!(found(&[container[0], container[1], (CONTAINER_TOKEN, "/token")]).is_ok());
     }
 }
