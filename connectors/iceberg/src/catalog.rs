@@ -9,15 +9,17 @@ use reqwest::Url;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::Table;
 use super::client::{Answer, CatalogClient};
 use super::commit::Transactions;
 use super::metadata::Metadata;
 use super::storage::{Storage, with_s3_scheme};
 use super::vended::{CredentialVendor, KeyOffer};
-use super::{Login, Table};
 
 /// Separates the levels of a namespace in a URL.
 const LEVELS: &str = "\x1f";
+/// Half of the metadata that Glue takes for one table.
+const GLUE_WARNING_BYTES: usize = 10_000_000;
 
 /// One table of a catalog, for one batch.
 pub(crate) struct Session {
@@ -62,10 +64,8 @@ impl Session {
             let folder = with_s3_scheme(folder.trim_end_matches('/'));
             table["location"] = format!("{folder}/{namespace}/{}", escaped(&self.name)).into();
         }
-        let is_glue =
-            matches!(&catalog.login, Some(Login::Sigv4 { service, .. }) if service == "glue");
         let advise = |failure: Failure| match failure.is_final() && catalog.location.is_none() {
-            true if is_glue => Failure::stop(format_args!(
+            true if catalog.is_service("glue") => Failure::stop(format_args!(
                 "{failure}; in an ordinary bucket, Glue needs a folder for tables: name it with \
                  `{}`",
                 catalog.used_by.pick(".location(..)", "--location")
@@ -161,7 +161,24 @@ impl Transactions for Session {
     }
 
     async fn commit(&self, change: &Value) -> Result<bool, Failure> {
-        Ok(matches!(self.client.post(self.url.clone(), change).await?, Answer::Body(_)))
+        let Answer::Body(table) = self.client.post(self.url.clone(), change).await? else {
+            return Ok(false);
+        };
+        if self.client.catalog.is_service("glue") && table.len() > GLUE_WARNING_BYTES {
+            tracing::warn!(
+                target: "gear",
+                "the metadata of the table `{}` has {} MB, and Glue refuses a table with 20; \
+                 expire its snapshots with `{}`",
+                self.name,
+                table.len() / 1_000_000,
+                self.client.catalog.used_by.pick(".keep_history(..)", "--keep-history")
+            );
+        }
+        Ok(true)
+    }
+
+    fn deletes_own_files(&self) -> bool {
+        self.client.catalog.is_service("s3tables")
     }
 
     fn storage(&self) -> Storage {

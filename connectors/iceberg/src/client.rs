@@ -1,11 +1,12 @@
 //! The connection to a REST catalog: its login, and what its errors mean.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use gear_connectors::internal::{http, objects, reason, secret_in};
 use gear_connectors::kit::Failure;
 use reqwest::redirect::Policy;
-use reqwest::{Client, RequestBuilder, StatusCode, Url};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 
 use super::{Catalog, Login};
@@ -16,11 +17,12 @@ const ANSWER_BYTES_MAX: usize = 256 * 1_024 * 1_024;
 /// The header in which a service of AWS names the kind of an error.
 const AWS_ERROR_TYPE: &str = "x-amzn-errortype";
 
-/// The client for one batch. Its token is new, so it does not have to be refreshed.
+/// The client for one batch.
 pub(crate) struct CatalogClient {
     client: Client,
     pub(crate) catalog: Catalog,
-    token: Option<String>,
+    /// A slow delivery can outlast it.
+    token: Mutex<Option<String>>,
     /// What the catalog says about itself, as `defaults` and `overrides`.
     config: Value,
     /// A refused login then does not end the job: a person can renew the token.
@@ -40,15 +42,16 @@ impl CatalogClient {
         let redirects = if is_signed { Policy::none() } else { http::keeping_the_method() };
         let client = http::client(&catalog.url, catalog.authority.as_deref(), TIMEOUT, redirects);
         let (client, config) = (client.map_err(Failure::stop)?, Value::Null);
-        let mut new = Self { client, catalog: catalog.clone(), token: None, config, has_worked };
-        new.token = new.log_in().await?;
+        let mut new =
+            Self { client, catalog: catalog.clone(), token: Mutex::default(), config, has_worked };
+        new.token = Mutex::new(new.log_in().await?);
         let mut url = new.below(&["config"])?;
         if let Some(warehouse) = &catalog.warehouse {
             url.query_pairs_mut().append_pair("warehouse", warehouse);
             // Servers that check a signature disagree on whether a `+` is a blank.
             url.set_query(url.query().map(|it| it.replace('+', "%20")).as_deref());
         }
-        new.config = new.value(new.client.get(url)).await?;
+        new.config = value_of(new.get(url).await?)?;
         Ok(new)
     }
 
@@ -67,7 +70,8 @@ impl CatalogClient {
             .append_pair("grant_type", "client_credentials")
             .extend_pairs([("client_id", id), ("client_secret", &secret), ("scope", scope)]);
         let request = request.header("Content-Type", "application/x-www-form-urlencoded");
-        let answer = self.value(request.body(form.query().unwrap_or("").to_owned())).await?;
+        let response = self.send(request.body(form.query().unwrap_or("").to_owned()), None).await?;
+        let answer = value_of(self.read(response).await?)?;
         Ok(Some(answer["access_token"].as_str().ok_or_else(not_a_catalog)?.to_owned()))
     }
 
@@ -104,13 +108,29 @@ impl CatalogClient {
         self.ask(request.body(body.to_string())).await
     }
 
-    async fn value(&self, request: RequestBuilder) -> Result<Value, Failure> {
-        let Answer::Body(body) = self.ask(request).await? else { return Err(not_a_catalog()) };
-        serde_json::from_slice(&body).map_err(|_| not_a_catalog())
+    fn token(&self) -> MutexGuard<'_, Option<String>> {
+        self.token.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn ask(&self, mut request: RequestBuilder) -> Result<Answer, Failure> {
-        if let Some(token) = &self.token {
+    /// If the token has expired, logs in again and repeats the request.
+    async fn ask(&self, request: RequestBuilder) -> Result<Answer, Failure> {
+        let (copy, token) = (request.try_clone(), self.token().clone());
+        let mut response = self.send(request, token.as_deref()).await?;
+        let has_expired = token.is_some() && matches!(response.status().as_u16(), 401 | 419);
+        if let Some(copy) = copy.filter(|_| has_expired) {
+            let token = self.log_in().await?;
+            self.token().clone_from(&token);
+            response = self.send(copy, token.as_deref()).await?;
+        }
+        self.read(response).await
+    }
+
+    async fn send(
+        &self,
+        mut request: RequestBuilder,
+        token: Option<&str>,
+    ) -> Result<Response, Failure> {
+        if let Some(token) = token {
             request = request.bearer_auth(token);
         }
         let mut request = request.build().map_err(reqwest::Error::without_url)?;
@@ -119,7 +139,10 @@ impl CatalogClient {
             let setting = self.catalog.used_by.pick(".sigv4(..)", "--sigv4");
             signed.map_err(|it| self.refusal(format!("`{setting}` cannot sign: {it}")))?;
         }
-        let response = self.client.execute(request).await.map_err(reqwest::Error::without_url)?;
+        Ok(self.client.execute(request).await.map_err(reqwest::Error::without_url)?)
+    }
+
+    async fn read(&self, response: Response) -> Result<Answer, Failure> {
         let status = response.status();
         let aws_type = response.headers().get(AWS_ERROR_TYPE).and_then(|it| it.to_str().ok());
         let aws_type = aws_type.and_then(|it| it.split(':').next()).map(str::to_owned);
@@ -177,6 +200,11 @@ impl CatalogClient {
             _ => Failure::again(said),
         })
     }
+}
+
+fn value_of(answer: Answer) -> Result<Value, Failure> {
+    let Answer::Body(body) = answer else { return Err(not_a_catalog()) };
+    serde_json::from_slice(&body).map_err(|_| not_a_catalog())
 }
 
 /// What to do if the catalog refuses a login. `is_aws` is true if its answer looks like one of AWS.

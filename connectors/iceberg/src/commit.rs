@@ -63,6 +63,11 @@ pub(crate) trait Transactions {
     /// Changes the table. False if a requirement does not hold.
     async fn commit(&self, change: &Value) -> Result<bool, Failure>;
 
+    /// True if the service removes the files that no snapshot has, and takes no deletes.
+    fn deletes_own_files(&self) -> bool {
+        false
+    }
+
     /// Its files, as each loaded table has them.
     fn storage(&self) -> Storage {
         Storage::default()

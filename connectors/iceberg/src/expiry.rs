@@ -40,7 +40,8 @@ pub(crate) struct Garbage {
 impl Garbage {
     /// Finds the files of the snapshots that are gone.
     async fn collect(&mut self, catalog: &impl Transactions) -> Result<(), Failure> {
-        if self.snapshots.is_empty() {
+        if self.snapshots.is_empty() || catalog.deletes_own_files() {
+            self.snapshots.clear();
             return Ok(());
         }
         // The answer may be lost, so only the table says which snapshots are gone.

@@ -56,7 +56,7 @@ use std::time::Duration;
 use gear_connectors::formats::debezium::Change;
 use gear_connectors::internal::avro::Typed;
 use gear_connectors::internal::mirror::ConnectorUser;
-use gear_connectors::kit::{self, KitSink, Writer};
+use gear_connectors::kit::{self, Failure, KitSink, Writer};
 use gear_core::api::Record;
 use serde::{Deserialize, Serialize};
 
@@ -97,6 +97,22 @@ enum Login {
 }
 
 impl Catalog {
+    /// True if it signs its requests for this service of AWS.
+    fn is_service(&self, name: &str) -> bool {
+        matches!(&self.login, Some(Login::Sigv4 { service, .. }) if service == name)
+    }
+
+    /// Stops for a catalog whose tables cannot have a key.
+    fn check_takes_upserts(&self) -> Result<(), Failure> {
+        if !self.url.contains("/api/2.1/unity-catalog/") {
+            return Ok(());
+        }
+        Err(Failure::stop(
+            "Unity Catalog of Databricks refuses identifier fields and reads no delete files of \
+             format 2, so only `.append` works there; use another catalog",
+        ))
+    }
+
     /// The warehouse, if the catalog has several.
     #[must_use]
     pub fn warehouse(mut self, name: impl Into<String>) -> Self {

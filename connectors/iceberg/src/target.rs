@@ -99,6 +99,9 @@ impl Target {
     pub(crate) async fn check(&self, known: Known<'_>) -> Result<Option<String>, Failure> {
         let typed = self.typed.as_ref().map_err(Failure::stop)?;
         let key = Key::fields(typed, &self.table.key).map_err(Failure::stop)?;
+        if !key.is_empty() {
+            self.table.catalog.check_takes_upserts()?;
+        }
         let session = Session::open(&self.table, false).await?;
         let uuid = known.output_id.filter(|_| !key.is_empty());
         if self.table.creates && uuid.is_none() && session.find().await?.is_none() {

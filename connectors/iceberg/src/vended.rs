@@ -76,6 +76,9 @@ impl Grants {
                 token: text(own, "s3.session-token"),
                 region: setting("s3.region").or_else(|| setting("client.region")).or(signed_region),
                 endpoint: setting("s3.endpoint"),
+                is_virtual_hosted: setting("s3.path-style-access").is_some_and(|it| it == "false"),
+                encryption: setting("s3.sse.type"),
+                encryption_key: setting("s3.sse.key"),
                 allows_http: catalog.url.starts_with("http:"),
             };
             grants.keys.push((with_s3_scheme(prefix).into_owned(), keys.into_access()));

@@ -15,6 +15,16 @@ use crate::upsert::Bug;
 
 /// The property that has a table's [`FieldMap`].
 pub(super) const PROPERTY: &str = "gear.mirror.columns";
+/// Spark refuses to select a column that has the name of one of these.
+const METADATA_COLUMNS: [&str; 7] = [
+    "_deleted",
+    "_file",
+    "_last_updated_sequence_number",
+    "_partition",
+    "_pos",
+    "_row_id",
+    "_spec_id",
+];
 
 /// The columns of staged rows in their order, each with the id of its field.
 #[derive(Default, Serialize, Deserialize)]
@@ -38,7 +48,8 @@ fn fields_of(schema: &Value) -> &[Value] {
 /// Engines and Glue ignore capitals, so names have none. Of two that collide, the later column gets
 /// its id as a suffix.
 fn names(columns: &[MirrorColumn]) -> Vec<String> {
-    let (mut order, mut taken) = (Vec::from_iter(0..columns.len()), BTreeSet::new());
+    let mut order = Vec::from_iter(0..columns.len());
+    let mut taken = BTreeSet::from(METADATA_COLUMNS.map(String::from));
     order.sort_by_key(|index| columns[*index].id);
     let mut names = vec![String::new(); columns.len()];
     for index in order {
@@ -178,5 +189,22 @@ impl EvolvedSchema {
         let is_equal =
             |it: &&Value| it["fields"] == self.schema["fields"] && key(it) == key(&self.schema);
         [table.schema()].into_iter().chain(&table.schemas).find(is_equal)?["schema-id"].as_i64()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gear_connectors::internal::mirror::PrimitiveType;
+
+    use super::*;
+
+    #[test]
+    fn a_column_gets_no_name_that_engines_have_reserved() {
+        let column = |(id, name): (u32, &str)| {
+            let (name, kind) = (name.into(), PrimitiveType::Int);
+            MirrorColumn { id, name, kind, is_list: false, is_key: false }
+        };
+        let columns = [(0, "_deleted"), (1, "_POS"), (2, "_other")].map(column);
+        assert_eq!(names(&columns), ["_deleted_0", "_pos_1", "_other"]);
     }
 }

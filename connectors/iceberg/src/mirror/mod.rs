@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::parts::TableBatch;
-use self::table::{MirrorBatch, MirroredTable, OWNER, SOURCE_TABLE};
+use self::table::{MirrorBatch, MirroredTable, NEWS, OWNER, SOURCE_TABLE};
 use crate::catalog::{Session, escaped};
 use crate::client::CatalogClient;
 use crate::commit::Transactions;
@@ -149,8 +149,17 @@ impl MirrorWriter {
     /// `prefix_schema.table`, in small letters. Glue and S3 Tables have no nested namespaces.
     fn plain_name(&self, source: &str) -> String {
         let (schema, name) = split_table_name(source);
-        let plain = |text: &str| escaped(text).replace('-', "_x2D").to_lowercase();
-        let namespace = format!("{}_{schema}", self.settings.prefix);
+        let is_strict = self.catalog.is_service("s3tables");
+        let plain = |text: &str| {
+            let name = escaped(text).replace('-', "_x2D").to_lowercase();
+            // In S3 Tables, a name has a letter or a digit at both ends.
+            let pad = |lacks: bool| if is_strict && lacks { "x" } else { "" };
+            format!("{}{name}{}", pad(name.starts_with('_')), pad(name.ends_with('_')))
+        };
+        let mut namespace = format!("{}_{schema}", self.settings.prefix);
+        if is_strict && namespace.to_lowercase().starts_with("aws") {
+            namespace.insert(0, 'x');
+        }
         format!("{}.{}", plain(&namespace.to_lowercase()), plain(&name.to_lowercase()))
     }
 
@@ -217,7 +226,7 @@ impl MirrorWriter {
         match commits.await {
             // Nothing more is asked of a table that has ended, whatever has become of it.
             Err(failure) if failure.is_final() && has_ended(parts) => {
-                target.warn(format!("{source}: it is not mirrored any more"));
+                tracing::info!(target: NEWS, "{source}: it is not mirrored any more");
                 Ok(name)
             }
             done => done.map(|()| name.clone()).map_err(|it| self.blame(it, source, &name)),
@@ -317,6 +326,7 @@ impl Writer for MirrorWriter {
     }
 
     async fn identify(&self, known: Known<'_>) -> Result<Option<String>, Failure> {
+        self.catalog.check_takes_upserts()?;
         self.client(false).await?;
         self.memory().delivered = delivered_in(known.output_id)?;
         Ok(known.output_id.map(Into::into))

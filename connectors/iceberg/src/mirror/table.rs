@@ -26,6 +26,8 @@ pub(super) const STATE: &str = "gear.mirror.state";
 /// Names a snapshot in which another program has changed rows. The table is stale until it is
 /// cleared.
 const FOREIGN_SNAPSHOT: &str = "gear.mirror.changed-by";
+/// The target in the log for the states of tables. A job shows it by default.
+pub(super) const NEWS: &str = "gear::progress";
 /// A slot that stays would be refused, or would keep the server's log for ever.
 const OTHER_PREFIX: &str =
     "drop this mirror's slot and start with `--fresh` and another `--prefix`";
@@ -179,7 +181,12 @@ impl<T: Transactions> MirroredTable<'_, T> {
         let delivery = Delivery { table, mark: &mark, files, staged, selection, memory };
         let branches = Branches { reads_replacement, writes_replacement };
         self.target.upsert(&BranchView { catalog: &view, branches }, &delivery, &map.key()).await?;
-        evolved.iter().flat_map(|it| &it.warnings).chain(&news).for_each(|it| self.say(it));
+        evolved.iter().flat_map(|it| &it.warnings).for_each(|it| self.say(it));
+        match news {
+            Some(news) if state == Some(TableState::Stale) => self.say(news),
+            Some(news) => tracing::info!(target: NEWS, "{}: {news}", self.source),
+            None => {}
+        }
         Ok(())
     }
 

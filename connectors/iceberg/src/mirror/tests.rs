@@ -403,3 +403,14 @@ fn a_mirror_stops_as_soon_as_another_one_has_begun_to_copy_its_table() {
     (one.lineage, one.delivered) = (first, delivered);
     assert!(one.deliver(&writer(), &[one.insert(2)]).unwrap_err().contains("was taken over"));
 }
+
+#[test]
+fn only_in_s3_tables_a_name_gets_letters_at_its_ends() {
+    let name = |catalog: Catalog, prefix: &str| {
+        let settings = MirrorTarget { prefix: prefix.into(), ..MirrorTarget::default() };
+        MirrorWriter { catalog, settings, memory: Mutex::default() }.plain_name("public._log_")
+    };
+    let catalog = rest("http://127.0.0.1:1");
+    assert_eq!(name(catalog.clone(), "aws"), "aws_public._log_");
+    assert_eq!(name(catalog.sigv4("s3tables", "eu-west-1"), "aws"), "xaws_public.x_log_x");
+}

@@ -130,6 +130,7 @@ fn an_offer_that_cannot_be_used_is_refused_with_its_reason() {
         (json!({"gcs.oauth2.token": "hush"}), "gs://b/f", "only for S3"),
         (with("s3.session-token", "hush\n"), "s3://b/f", "control character"),
         (with("client.region", "evil.example/"), "s3://b/f", "their region"),
+        (with("s3.sse.type", "other"), "s3://b/f", "unknown encryption"),
         (with("s3.endpoint", "minio:9000"), "s3://b/f", "their endpoint"),
     ] {
         let said = grants(config).access(url).err().unwrap();
@@ -177,4 +178,49 @@ fn a_refusal_by_glue_or_s3_tables_names_the_signature() {
         let advice = login_advice(&rest(format!("https://{host}/iceberg")), false);
         assert_eq!(advice.contains("`.sigv4("), is_aws, "{host}");
     }
+}
+
+#[test]
+fn files_get_the_encryption_that_comes_with_the_keys() {
+    let ((sender, heads), mut objects) = (channel(), BTreeSet::new());
+    let url = listen(move |head, _| {
+        let _ = sender.send(head.to_vec());
+        (if objects.insert(head[0].clone()) { 200 } else { 412 }, Value::Null)
+    });
+    let mut config = keys("id");
+    (config["s3.sse.type"], config["s3.sse.key"]) = ("kms".into(), "alias/lake".into());
+    config["s3.path-style-access"] = "false".into();
+    assert_eq!(check(vending(url, move |_| (200, json!({"config": config})))), Ok(()));
+    let head = heads.try_recv().unwrap();
+    assert!(head[0].starts_with("PUT /lake/"), "an address has no subdomains: {head:?}");
+    assert!(head.contains(&"x-amz-server-side-encryption-aws-kms-key-id: alias/lake".into()));
+}
+
+#[test]
+fn a_token_that_expires_during_a_batch_is_replaced() {
+    let (folder, mut logins) = (tempfile::tempdir().unwrap(), 0);
+    let (secret, metadata) = (folder.path().join("secret"), table(folder.path()));
+    std::fs::write(&secret, "hush").unwrap();
+    let url = listen(move |head, _| {
+        if head[0].contains("/login") {
+            logins += 1;
+            return (200, json!({"access_token": format!("token{logins}")}));
+        }
+        let has_expired = head.iter().any(|it| it.ends_with("token1"));
+        match head[0].contains("/tables/") {
+            true if has_expired => (401, json!({"error": {"message": "expired"}})),
+            true => (200, json!({"metadata": metadata})),
+            false => (200, json!({})),
+        }
+    });
+    let table = rest(&url).oauth(&format!("{url}/login"), "id", secret, "catalog").table("a.b");
+    let found = call(TIMEOUT, async { Session::open(&table, true).await?.find().await });
+    assert!(found.unwrap().is_some());
+}
+
+#[test]
+fn upserts_into_unity_catalog_are_refused_at_the_start() {
+    let catalog = rest("http://127.0.0.1:1/api/2.1/unity-catalog/iceberg-rest");
+    let refusal = catalog.check_takes_upserts().unwrap_err();
+    assert!(refusal.is_final() && refusal.to_string().contains("only `.append`"), "{refusal}");
 }

@@ -28,6 +28,12 @@ pub struct VendedKeys {
     pub region: Option<String>,
     /// The URL of another server than AWS.
     pub endpoint: Option<String>,
+    /// True if that server wants the bucket in the name of its host.
+    pub is_virtual_hosted: bool,
+    /// How the server has to encrypt objects, as in Iceberg's `s3.sse.type`.
+    pub encryption: Option<String>,
+    /// The key for that.
+    pub encryption_key: Option<String>,
     /// True if the keys have come without TLS, so that their use needs none either.
     pub allows_http: bool,
 }
@@ -57,13 +63,33 @@ impl VendedKeys {
         if self.endpoint.as_deref().is_some_and(|it| !is_url(it)) {
             return Err("their endpoint is not a URL that begins with https:// or http://");
         }
+        self.encrypted(AmazonS3Builder::new())?;
         Ok(ObjectAccess::with_client(move |bucket| self.client(bucket)))
     }
 
+    fn encrypted(&self, builder: AmazonS3Builder) -> Result<AmazonS3Builder, &'static str> {
+        let with_type = |builder: AmazonS3Builder, name| {
+            let key = "aws_server_side_encryption".parse().expect("object_store has this setting");
+            builder.with_config(key, name)
+        };
+        let kind = self.encryption.as_deref().unwrap_or("none").to_ascii_lowercase();
+        Ok(match (&*kind, &self.encryption_key) {
+            ("none", _) => builder,
+            ("s3", _) => with_type(builder, "AES256"),
+            ("kms", None) => with_type(builder, "aws:kms"),
+            ("kms", Some(key)) => builder.with_sse_kms_encryption(key),
+            ("dsse-kms", None) => with_type(builder, "aws:kms:dsse"),
+            ("dsse-kms", Some(key)) => builder.with_dsse_kms_encryption(key),
+            ("custom", Some(key)) => builder.with_ssec_encryption(key),
+            _ => return Err("they ask for an unknown encryption in `s3.sse.type`"),
+        })
+    }
+
     fn client(&self, bucket: &str) -> Result<AmazonS3, String> {
-        let Self { id, secret, token, region, endpoint, allows_http } = self.clone();
+        let Self { id, secret, token, region, endpoint, allows_http, .. } = self.clone();
         let keys = AwsCredential { key_id: id, secret_key: secret, token };
-        let mut builder = AmazonS3Builder::from_env()
+        let mut builder = self
+            .encrypted(AmazonS3Builder::from_env())?
             .with_credentials(Arc::new(StaticCredentialProvider::new(keys)))
             .with_skip_signature(false)
             // S3 Tables has no such request.
@@ -72,8 +98,16 @@ impl VendedKeys {
             builder = builder.with_region(region);
         }
         if let Some(endpoint) = endpoint {
+            // As for Amazon's clients, a server without a domain always has buckets in the path.
+            let has_domain = Url::parse(&endpoint)
+                .is_ok_and(|it| it.domain().is_some_and(|it| it.contains('.')));
+            let is_virtual_hosted = self.is_virtual_hosted && has_domain && is_label(bucket);
+            let endpoint = match is_virtual_hosted {
+                true => endpoint.replacen("://", &format!("://{bucket}."), 1),
+                false => endpoint,
+            };
             builder = builder.with_config(Key::S3Endpoint, endpoint.trim_end_matches('/'));
-            builder = builder.with_virtual_hosted_style_request(false);
+            builder = builder.with_virtual_hosted_style_request(is_virtual_hosted);
             if allows_http {
                 builder = builder.with_config(Key::Client(ClientConfigKey::AllowHttp), "true");
             }

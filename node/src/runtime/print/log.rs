@@ -86,6 +86,8 @@ pub(crate) fn log_filter(level: &str, otherwise: &str) -> EnvFilter {
 }
 
 pub(crate) fn start_logging(level: &str) {
+    // The few successes that people wait for, such as the end of a copy, show by default.
+    let level = if level == "warn" { "gear::progress=info" } else { level };
     as_text(log_filter(level, "warn"));
 }
 
