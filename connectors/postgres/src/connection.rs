@@ -18,10 +18,11 @@ use tokio::io::{
 use tokio::net::TcpStream;
 
 use super::address::{ServerAddress, authority_setting, password_setting};
-use super::error::{Error, Result, stop, unexpected};
+use super::error::{Error, Result, again, stop, unexpected};
+use super::silence::{SILENCE_MAX, SILENCE_STEP, SilenceWatch};
+use super::table::number;
 use super::{Database, tls};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this silence, and between further probes, the kernel asks whether the server is there.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 /// The bytes that one read can take, and that one message of `COPY` gets.
@@ -32,7 +33,7 @@ const MESSAGE_BYTES_MAX: usize = 1 << 30;
 /// socket while rows are sent. A snapshot can take hours, and a large batch minutes.
 const SETTINGS: &str = "('DateStyle', 'ISO'), ('TimeZone', 'UTC'), ('IntervalStyle', 'postgres'), \
     ('extra_float_digits', '3'), ('bytea_output', 'hex'), ('client_min_messages', 'error'), \
-    ('statement_timeout', '0'), ('transaction_timeout', '0')";
+    ('statement_timeout', '0'), ('transaction_timeout', '0'), ('idle_session_timeout', '0')";
 
 /// How long settings last.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,11 +61,14 @@ pub(crate) type QueryRows = Vec<Vec<String>>;
 pub(crate) struct PgConnection {
     pub(crate) incoming: MessageReader,
     pub(crate) outgoing: WriteHalf<Box<dyn PgSocket>>,
+    /// The number of the server's process, as the login has named it.
+    announced_process: u32,
 }
 
 pub(crate) struct MessageReader {
     stream: ReadHalf<Box<dyn PgSocket>>,
     buffer: BytesMut,
+    silence: Option<SilenceWatch>,
 }
 
 impl MessageReader {
@@ -86,6 +90,25 @@ impl MessageReader {
     /// Waits for the next message. Nothing is lost if the wait is given up.
     pub(crate) async fn next(&mut self) -> Result<(u8, Bytes)> {
         loop {
+            if let Some(message) = self.next_within(SILENCE_STEP).await? {
+                return Ok(message);
+            }
+        }
+    }
+
+    /// The next message, if it arrives within this time.
+    pub(crate) async fn next_within(&mut self, time: Duration) -> Result<Option<(u8, Bytes)>> {
+        if let Ok(message) = tokio::time::timeout(time, self.receive()).await {
+            return message.map(Some);
+        }
+        if let Some(silence) = &mut self.silence {
+            silence.add(time).await?;
+        }
+        Ok(None)
+    }
+
+    async fn receive(&mut self) -> Result<(u8, Bytes)> {
+        loop {
             if let Some(message) = self.buffered()? {
                 return Ok(message);
             }
@@ -96,6 +119,7 @@ impl MessageReader {
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
                 return Err(Error::Other(Failure::again("the server has closed the connection")));
             }
+            self.silence.iter_mut().for_each(SilenceWatch::end);
         }
     }
 }
@@ -106,18 +130,46 @@ impl PgConnection {
         let address = database.address.as_ref().or_else(|it| stop(it.explain(database.used_by)))?;
         let opened = async {
             let (stream, outgoing) = tokio::io::split(dial(address, database).await?);
-            let incoming = MessageReader { stream, buffer: BytesMut::new() };
-            let mut connection = Self { incoming, outgoing };
+            let incoming = MessageReader { stream, buffer: BytesMut::new(), silence: None };
+            let mut connection = Self { incoming, outgoing, announced_process: 0 };
             let mut settings = vec![("user", &*address.user), ("database", &*address.database)];
-            settings.extend([("client_encoding", "UTF8"), ("application_name", "gear")]);
+            settings.extend([
+                ("client_encoding", "UTF8"),
+                ("application_name", &*address.application_name),
+            ]);
+            settings.extend(address.options.as_deref().map(|it| ("options", it)));
             settings.extend(is_for_replication.then_some(("replication", "database")));
             connection.send(|out| frontend::startup_message(settings, out)).await?;
             connection.log_in(&address.user, database).await?;
             connection.finish().await?;
             Ok(connection)
         };
-        let late = |_| Error::Other(Failure::again("the server has not answered within 10 s"));
-        tokio::time::timeout(CONNECT_TIMEOUT, opened).await.map_err(late)?
+        let (most, seconds) = (address.connect_timeout, address.connect_timeout.as_secs());
+        let late = || again(format!("the server has not answered within {seconds} s"));
+        tokio::time::timeout(most, opened).await.unwrap_or_else(|_| late())
+    }
+
+    /// Logs in for a source, which waits for its answers as long as the server works on them.
+    pub(crate) async fn open_watched(
+        database: &Database,
+        is_for_replication: bool,
+    ) -> Result<Self> {
+        let mut connection = Self::open(database, is_for_replication).await?;
+        let most = SILENCE_MAX.as_secs();
+        let begun = tokio::time::timeout(SILENCE_MAX, async {
+            let row = connection.row("SELECT pg_backend_pid()").await?;
+            let [process] = row.ok_or_else(unexpected)?;
+            let process = number(&process)?;
+            // A pooler announces a number of its own, and gives the session to others too.
+            if is_for_replication || process == connection.announced_process {
+                connection.query(&settings(SettingScope::Session)).await?;
+            }
+            Ok(process)
+        });
+        let late = |_| again(format!("the server has not answered within {most} s"));
+        let process = begun.await.unwrap_or_else(late)?;
+        connection.incoming.silence = Some(SilenceWatch::new(database.clone(), process));
+        Ok(connection)
     }
 
     async fn log_in(&mut self, user: &str, database: &Database) -> Result<()> {
@@ -246,6 +298,7 @@ impl PgConnection {
             match self.incoming.next().await {
                 Ok((b'D', body)) => rows.push(values(&body).ok_or_else(unexpected)?),
                 Ok((b'E', body)) => error = error.or_else(|| Some(Error::of(&body))),
+                Ok((b'K', mut body)) => self.announced_process = body.try_get_u32().unwrap_or(0),
                 Ok((b'Z', _)) => return error.map_or(Ok(rows), Err),
                 Ok(_) => {}
                 Err(closed) => return Err(error.unwrap_or(closed)),

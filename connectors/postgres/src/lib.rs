@@ -26,6 +26,7 @@ mod address;
 mod connection;
 mod copy;
 mod error;
+mod silence;
 mod sink;
 mod source;
 mod sqlstate;
@@ -50,7 +51,8 @@ pub use source::{MirrorReader, MirrorSource, decode_anything};
 /// machine or the URL ends with `?sslmode=disable`.
 pub fn connect(url: impl AsRef<str>) -> Database {
     let address = address::ServerAddress::parse(url.as_ref());
-    let (password, authority, rejects) = (None, None, None);
+    let authority = address.as_ref().ok().and_then(|it| it.authority.clone());
+    let (password, rejects) = (None, None);
     let (used_by, targets) = Default::default();
     Database { address, used_by, password, authority, rejects, is_replica: false, targets }
 }

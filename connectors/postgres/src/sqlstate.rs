@@ -1,6 +1,7 @@
 //! The error codes of PostgreSQL that decide something here. A class is the beginning of its codes.
 
 pub(crate) const CONNECTION_CLASS: &str = "08";
+pub(crate) const PROTOCOL_VIOLATION: &str = "08P01";
 pub(crate) const CARDINALITY_VIOLATION: &str = "21000";
 pub(crate) const DATA_CLASS: &str = "22";
 pub(crate) const DATA_EXCEPTION: &str = "22000";

@@ -1,12 +1,14 @@
 //! Keeps a copy of each table of a publication of PostgreSQL in Iceberg.
 
 use std::collections::BTreeSet;
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use clap::Parser as _;
 use gear_connectors::internal::mirror::{split_table_name, table_name};
 use gear_node::prelude::*;
-use gear_node::{JobMain, parse_duration};
+use gear_node::{JobMain, RuntimeOptions, parse_duration};
 
 /// Copies each table of a publication of PostgreSQL to Iceberg, and follows its changes and
 /// migrations
@@ -42,6 +44,10 @@ struct Options {
     /// for others
     #[arg(long, value_name = "TABLE.COLUMN")]
     as_text: Vec<String>,
+
+    /// Only print the tables, their types, and the statements that the database needs
+    #[arg(long)]
+    dry_run: bool,
 
     /// Time between two commits of a table that changes
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
@@ -104,12 +110,13 @@ struct Options {
 
 /// The options that can differ from start to start: all but the prefix and the slot. The source and
 /// the sink notice another database or catalog themselves.
-const CHANGEABLE: [&str; 19] = [
+const CHANGEABLE: [&str; 20] = [
     "from",
     "publication",
     "to",
     "skip",
     "as_text",
+    "dry_run",
     "commit_every",
     "keep_history",
     "password_file",
@@ -134,12 +141,33 @@ fn parse_history(text: &str) -> std::result::Result<History, String> {
     if text == "off" { Ok(History(None)) } else { parse_duration(text).map(Some).map(History) }
 }
 
-fn main() -> ExitCode {
-    CHANGEABLE.into_iter().fold(JobMain::new("gear-mirror", job), JobMain::connection_option).run()
+/// The command line of a dry run, which takes the options of every job and ignores them.
+#[derive(clap::Parser)]
+#[command(name = "gear-mirror")]
+struct DryRun {
+    #[command(flatten)]
+    options: Options,
+    #[command(flatten)]
+    runtime: RuntimeOptions,
 }
 
-fn job(app: &mut App<Options>) -> Result<()> {
-    let options = app.options().clone();
+fn main() -> ExitCode {
+    if !std::env::args_os().any(|it| it == "--dry-run") {
+        let main = JobMain::new("gear-mirror", job);
+        return CHANGEABLE.into_iter().fold(main, JobMain::connection_option).run();
+    }
+    let Err(error) = dry_run(&DryRun::parse().options) else { return ExitCode::SUCCESS };
+    let _ = writeln!(std::io::stderr(), "gear-mirror: {error}");
+    ExitCode::FAILURE
+}
+
+fn dry_run(options: &Options) -> Result<()> {
+    let (database, source) = source(options)?;
+    let lines = database.review(&source).map_err(|it| it.to_string())?;
+    Ok(writeln!(std::io::stdout(), "{}", lines.join("\n"))?)
+}
+
+fn source(options: &Options) -> Result<(postgres::Database, postgres::MirrorSource)> {
     let mut database = postgres::connect(&options.from);
     database = options.password_file.iter().fold(database, postgres::Database::password_file);
     database = options.ca_file.iter().fold(database, postgres::Database::ca_file);
@@ -151,13 +179,19 @@ fn job(app: &mut App<Options>) -> Result<()> {
     let mut source = postgres::MirrorSource::default();
     source.slot =
         options.slot.clone().unwrap_or_else(|| postgres::MirrorSource::default_slot(&prefix));
-    source.prefix.clone_from(&prefix);
+    source.prefix = prefix;
     source.publication.clone_from(&options.publication);
-    (source.skipped, source.texts) = (skipped.clone(), options.as_text.clone());
+    (source.skipped, source.texts) = (skipped, options.as_text.clone());
+    Ok((database, source))
+}
 
+fn job(app: &mut App<Options>) -> Result<()> {
+    let options = app.options().clone();
+    let (database, source) = source(&options)?;
     let mut target = iceberg::MirrorTarget::default();
     target.owner = format!("{database} with the slot {}", source.slot);
-    (target.prefix, target.skipped, target.history) = (prefix, skipped, options.keep_history.0);
+    (target.prefix, target.skipped) = (source.prefix.clone(), source.skipped.clone());
+    target.history = options.keep_history.0;
 
     let sink = catalog(&options)?.mirror(target).batch_after(options.commit_every);
     app.source("postgres", database.mirror(source)).set_parallelism(1).sink("iceberg", sink);

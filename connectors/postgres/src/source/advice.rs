@@ -7,12 +7,13 @@
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::catalog::TableCatalog;
-use super::publication::{Publication, PublishedTable, publishes};
+use super::membership::publishes;
+use super::publication::{Publication, PublishedTable};
 use crate::connection::PgConnection;
 use crate::error::{Result, stop};
 
 /// From this version on, `REPLICA IDENTITY FULL` includes generated columns.
-const VERSION_WITH_GENERATED: u32 = 180_000;
+pub(super) const VERSION_WITH_GENERATED: u32 = 180_000;
 const NEEDS_LOGICAL: &str = "ALTER SYSTEM SET wal_level = logical /* and restart the server. On \
     RDS, set rds.logical_replication to 1 in the parameter group instead */";
 const OWN_PUBLICATION: &str = "give the job the name of a new publication, and start it again";
@@ -71,8 +72,11 @@ impl SetupAdviser<'_> {
             ));
         }
         if !is_member {
-            let needs_generated =
-                is_full && self.has_generated(catalog) && !publication.sends_generated;
+            // A mirror has all columns, as far as a publication of its own can send them.
+            let wants_all = published.is_mirrored && publication.is_empty;
+            let needs_generated = (is_full || wants_all)
+                && self.has_generated(catalog)
+                && !publication.sends_generated;
             for (is_needed, setting) in [
                 (table.is_partitioned && !publication.is_via_root, "publish_via_partition_root"),
                 (needs_generated, "publish_generated_columns = stored"),

@@ -10,6 +10,16 @@ use crate::connection::{PgConnection, columns};
 use crate::error::{Result, unexpected};
 use crate::table::{key_index, number};
 
+/// The type of the column `a`, and all that it is made of at any depth. Types below the id 16,384
+/// belong to PostgreSQL itself, and never change.
+const NESTED_TYPES: &str = "WITH RECURSIVE used (id) AS ( \
+      SELECT a.atttypid WHERE a.atttypid >= 16384 UNION \
+      SELECT part FROM used JOIN pg_type t ON t.oid = used.id, unnest(ARRAY[typelem, typbasetype] \
+        || ARRAY(SELECT atttypid FROM pg_attribute WHERE attrelid = typrelid) \
+        || ARRAY(SELECT rngsubtype FROM pg_range WHERE t.oid IN (rngtypid, rngmultitypid))) part \
+      WHERE part >= 16384) \
+    SELECT array_agg(id) FROM used";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct TableCatalog {
     /// With all columns. [`Self::definition`] keeps those that the job needs.
@@ -21,8 +31,8 @@ pub(super) struct TableCatalog {
     pub(super) uniques: Vec<(Vec<i16>, bool)>,
     /// The names of the generated columns, each with true if it is stored.
     pub(super) generated: Vec<(String, bool)>,
-    /// A hash of the attributes of each column with a composite type, by its number.
-    pub(super) composites: BTreeMap<i16, i32>,
+    /// A hash of the attributes of each composite type in a column, by the column's number.
+    pub(super) composites: BTreeMap<i16, Vec<i32>>,
     /// The table and all below it by their ids: partitions, or the children of `INHERITS`.
     pub(super) members: BTreeMap<u32, MemberTable>,
 }
@@ -75,7 +85,7 @@ impl TableCatalog {
     async fn read_columns(&mut self, connection: &mut PgConnection) -> Result<()> {
         let oid = self.whole.oid;
         let sql = format!(
-            "WITH RECURSIVE below (id) AS (SELECT {oid}::oid UNION ALL \
+            "SET LOCAL jit = off; WITH RECURSIVE below (id) AS (SELECT {oid}::oid UNION ALL \
                SELECT inhrelid FROM pg_inherits JOIN below ON inhparent = id \
                JOIN pg_class c ON c.oid = inhrelid AND relispartition) \
              SELECT attname, atttypid, atttypmod, attnum, attisdropped, attgenerated, \
@@ -85,11 +95,12 @@ impl TableCatalog {
                hashtext(concat_ws(' ', attnotnull, atthasmissing, attstattarget, attstorage, \
                  attcompression, attidentity, attcollation, attacl, attoptions, adbin)), \
                (SELECT string_agg(hashtext(e.oid || ' ' || enumlabel)::text, ' ' ORDER BY e.oid) \
-                 FROM pg_enum e WHERE enumtypid IN (atttypid, typelem, typbasetype)), \
-               (SELECT hashtext(string_agg(m.atttypid::text, ' ' ORDER BY m.attnum)) \
+                 FROM pg_enum e WHERE enumtypid = ANY (types)), \
+               array_to_string(ARRAY( \
+                 SELECT hashtext(string_agg(m.atttypid::text, ' ' ORDER BY m.attnum)) \
                  FROM pg_type r JOIN pg_attribute m ON m.attrelid = r.typrelid \
-                 WHERE r.oid IN (a.atttypid, t.typelem, t.typbasetype)) \
-             FROM pg_attribute a LEFT JOIN pg_type t ON t.oid = atttypid \
+                 WHERE r.oid = ANY (types) GROUP BY r.oid ORDER BY r.oid), ' ') \
+             FROM pg_attribute a CROSS JOIN LATERAL ({NESTED_TYPES}) nested (types) \
              LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum \
              LEFT JOIN pg_index ON indexrelid = {} \
              WHERE attrelid = {oid} AND attnum > 0 ORDER BY attnum",
@@ -103,8 +114,8 @@ impl TableCatalog {
                 self.whole.last_dropped = self.whole.last_number;
                 continue;
             }
-            self.composites
-                .extend(attributes.parse::<i32>().map(|it| (self.whole.last_number, it)));
+            let composites = attributes.split_whitespace().map(number).collect::<Result<_>>()?;
+            self.composites.insert(self.whole.last_number, composites);
             self.generated
                 .extend((!generated.is_empty()).then(|| (name.clone(), generated == "s")));
             self.whole.columns.push(PgAttribute {
@@ -156,7 +167,8 @@ impl TableCatalog {
                  JOIN pg_attribute s USING (attrelid) WHERE attrelid = id AND a.attnum > 0 \
                  AND s.attnum = -1 AND a.cmin::text = s.cmin::text), \
                EXISTS (SELECT FROM pg_index i, pg_index k WHERE i.indrelid = id \
-                 AND k.indexrelid = {key} AND (i.indisreplident OR i.indisprimary \
+                 AND k.indexrelid = {key} AND i.indimmediate AND i.indisvalid \
+                 AND (i.indisreplident AND relreplident = 'i' OR i.indisprimary \
                  AND relreplident = 'd') AND (i.indkey::int2[])[0:i.indnkeyatts - 1] \
                  @> (k.indkey::int2[])[0:k.indnkeyatts - 1]) \
              FROM below JOIN pg_class c ON c.oid = id JOIN pg_type t ON t.oid = reltype ORDER BY 1"
@@ -196,12 +208,18 @@ impl TableCatalog {
         self.whole.columns.iter().find(|it| it.sent.name == name).map_or(0, |it| it.number)
     }
 
-    /// True if it has the name, the columns and the keys of another one, and still sends its key.
+    /// The tables that inherit from it, by their ids.
+    pub(super) fn children(&self) -> impl Iterator<Item = (&u32, &MemberTable)> {
+        self.members.iter().filter(|(_, it)| it.is_child)
+    }
+
+    /// True if it has the name, columns, keys and children of another one, and still sends its key.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let form = |it: &PgAttribute| (it.sent.clone(), it.number, it.is_key);
         let sends_key = |it: &Self| it.members.values().all(|member| member.sends_key);
         (self.named, sends_key(self), &self.uniques)
             == (other.named, sends_key(other), &other.uniques)
+            && self.children().map(|it| it.0).eq(other.children().map(|it| it.0))
             && self.whole.columns.iter().map(form).eq(other.whole.columns.iter().map(form))
     }
 
@@ -269,6 +287,9 @@ pub(super) async fn fingerprints(
            SELECT root, inhrelid, i.xmin::text FROM pg_inherits i JOIN below ON inhparent = id) \
          SELECT root, sum(hashtextextended(concat_ws(' ', id, attached, c.xmin, \
            (SELECT xmin FROM pg_namespace WHERE oid = relnamespace), \
+           CASE WHEN id = root AND relispartition THEN (SELECT string_agg(concat(u.xmin, ' ', \
+             (SELECT xmin FROM pg_inherits WHERE inhrelid = relid)), ' ') \
+             FROM pg_partition_ancestors(id) JOIN pg_class u ON u.oid = relid) END, \
            ARRAY(SELECT xmin FROM pg_index WHERE indrelid = id), \
            CASE WHEN id = root THEN concat( \
              ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = id AND attnum > 0), \

@@ -34,7 +34,7 @@ pub(super) struct PgAttribute {
     pub(super) settings: i32,
     /// True if the rows that are older than the column have its first default.
     pub(super) has_missing: bool,
-    /// A hash of each label, if its type is an enum. For a composite type, one of all attributes.
+    /// A hash of each label of the enums in its type, and of the attributes of each composite type.
     pub(super) labels: Vec<i32>,
 }
 

@@ -14,6 +14,7 @@ mod definition;
 mod history;
 mod kept;
 mod keyless;
+mod membership;
 mod mirror;
 mod pgoutput;
 mod position;

@@ -109,7 +109,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for OptionalPart<T> {
 pub(super) struct TableSnapshot {
     pub(super) name: String,
     pub(super) oid: u32,
-    /// Why it is in the publication; see [`membership`](super::publication::membership).
+    /// Why it is in the publication; see [`membership`](super::membership::membership).
     pub(super) membership: String,
     /// The columns that it had at the last row that was read.
     pub(super) columns: Vec<SentColumn>,

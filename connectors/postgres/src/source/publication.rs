@@ -8,8 +8,8 @@ use super::catalog::TableCatalog;
 use super::columns::SentColumn;
 use super::definition::{TableDefinition, UnseenChange};
 use super::kept::{KeptLayout, UniqueColumns};
+use super::membership::{OF_SCHEMA, membership};
 use super::position::Position;
-use super::server::BEGIN_AGAIN;
 use crate::connection::{PgConnection, columns};
 use crate::error::{Result, again, stop};
 use crate::table::{Column, Table, named};
@@ -78,6 +78,8 @@ pub(super) struct PublishedTable {
     sends_truncate: bool,
     /// The columns that the publication's list leaves out.
     unlisted: Vec<String>,
+    /// The publication has a list of columns for it, and sends the generated ones in that list.
+    has_list: bool,
     sends_generated: bool,
     /// The source keeps its rows.
     pub(super) is_kept: bool,
@@ -112,7 +114,8 @@ impl PublishedTable {
         let membership = membership(connection, &publication.name, table.oid).await?;
         // The list of columns and the filter do not count if the whole schema is published too.
         let sql = format!(
-            "SELECT attname, coalesce(pg_get_expr(prqual, prrelid), 'true') FROM pg_publication p \
+            "SELECT attname, coalesce(pg_get_expr(prqual, prrelid), 'true'), prattrs IS NOT NULL \
+             FROM pg_publication p \
              JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid \
              JOIN pg_attribute ON attrelid = c.oid AND (prattrs IS NULL OR attnum = ANY (prattrs)) \
              WHERE pubname = {} AND c.oid = {} AND NOT EXISTS ({OF_SCHEMA})",
@@ -120,12 +123,13 @@ impl PublishedTable {
             table.oid
         );
         let rows = connection.query(&sql).await?.into_iter().map(columns);
-        let listed: Vec<[String; 2]> = rows.collect::<Result<_>>()?;
-        let is_unlisted = |name: &String| listed.iter().all(|[own, _]| own != name);
+        let listed: Vec<[String; 3]> = rows.collect::<Result<_>>()?;
+        let is_unlisted = |name: &String| listed.iter().all(|[own, ..]| own != name);
         let names = table.columns.iter().map(|it| it.name.clone());
         Ok(Self {
             unlisted: names.filter(|it| !listed.is_empty() && is_unlisted(it)).collect(),
-            filter: listed.first().map_or("true", |[_, filter]| filter).to_owned(),
+            filter: listed.first().map_or("true", |[_, filter, _]| filter).to_owned(),
+            has_list: listed.first().is_some_and(|[.., has_list]| has_list == "t"),
             is_named: !listed.is_empty(),
             sends_truncate: !publication.left_out.contains(&"truncate"),
             membership: membership.unwrap_or_default(),
@@ -156,7 +160,7 @@ impl PublishedTable {
 
     pub(super) fn is_sent(&self, name: &str) -> bool {
         let generated = self.catalog.generated.iter().find(|it| it.0 == name);
-        generated.is_none_or(|(_, is_stored)| *is_stored && self.sends_generated)
+        generated.is_none_or(|(_, is_stored)| *is_stored && (self.sends_generated || self.has_list))
             && !self.unlisted.iter().any(|it| it == name)
     }
 
@@ -227,7 +231,7 @@ impl PublishedTable {
         let mut definition = self.catalog.definition(is_read);
         // A table that is not kept would stop its job, although most such changes do no harm.
         for column in definition.columns.iter_mut().filter(|_| self.is_kept) {
-            column.labels.extend(self.catalog.composites.get(&column.number));
+            column.labels.extend(self.catalog.composites.get(&column.number).into_iter().flatten());
         }
         definition
     }
@@ -341,56 +345,4 @@ impl PublishedTable {
         });
         empty.into_iter().chain(exchange).collect()
     }
-}
-
-/// The rows of the catalog that put the table `c`, or its schema, into the publication `p`.
-const OF_TABLE: &str =
-    "SELECT oid FROM pg_publication_rel WHERE prpubid = p.oid AND prrelid = c.oid";
-const OF_SCHEMA: &str =
-    "SELECT oid FROM pg_publication_namespace WHERE pnpubid = p.oid AND pnnspid = c.relnamespace";
-
-/// The condition that the publication `p` sends changes under the name of the table `c`. From
-/// PostgreSQL 16 on, `pg_publication_tables` would lock all its tables, and fail if one is dropped.
-pub(super) fn publishes() -> String {
-    let own = format!(
-        "(c.relpersistence = 'p' AND (puballtables OR EXISTS ({OF_TABLE}) OR EXISTS ({OF_SCHEMA})))"
-    );
-    let above = format!(
-        "EXISTS (SELECT FROM pg_partition_ancestors(c.oid) WHERE relid <> c.oid \
-         AND (SELECT {own} FROM pg_class c WHERE c.oid = relid))"
-    );
-    format!(
-        "CASE WHEN pubviaroot THEN {own} AND NOT {above} \
-         ELSE c.relkind = 'r' AND ({own} OR {above}) END"
-    )
-}
-
-/// The kinds of changes that are published, and the ids of the rows in the catalog that put the
-/// table into the publication. A table that has left it and come back has other ones.
-pub(super) async fn membership(
-    connection: &mut PgConnection,
-    publication: &str,
-    oid: u32,
-) -> Result<Option<String>> {
-    let sql = format!(
-        "SELECT concat_ws(' ', p.oid, pubinsert, pubupdate, pubdelete, pubtruncate, \
-           ({OF_TABLE}), ({OF_SCHEMA})) \
-         FROM pg_publication p, pg_class c WHERE pubname = {} AND c.oid = {oid} AND {}",
-        escape_literal(publication),
-        publishes()
-    );
-    Ok(connection.row(&sql).await?.map(|[it]| it))
-}
-
-/// The id of the publication in a [`membership`].
-pub(super) fn publication_of(membership: &str) -> &str {
-    membership.split(' ').next().unwrap_or_default()
-}
-
-pub(super) fn changed_publication<T>(table: &str) -> Result<T> {
-    stop(format_args!(
-        "the table {table} was taken out of the publication and added again, or is published in \
-         another way, so changes may be missing; to go on, give the source \
-         `.ignore_schema_changes()`; {BEGIN_AGAIN}"
-    ))
 }

@@ -9,7 +9,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use super::position::Lsn;
 use super::server::WAITS_FOR_WRITERS;
 use crate::connection::PgConnection;
-use crate::error::{Result, stop, unexpected};
+use crate::error::{Result, again, stop, unexpected};
 use crate::table::number;
 
 /// A busy primary logs its running transactions every 15 seconds.
@@ -78,6 +78,8 @@ pub(super) async fn find(
     };
     if fits != "t" {
         return stop("the slot belongs to another database or program; choose another name");
+    } else if confirmed.is_empty() {
+        return again(format_args!("another process is creating the slot; {WAITS_FOR_WRITERS}"));
     }
     Ok(Some(ReplicationSlot {
         confirmed: number(&confirmed)?,

@@ -25,8 +25,6 @@ use crate::sqlstate::{OBJECT_IN_USE, UNDEFINED_OBJECT};
 
 /// How often the server hears what it may forget. It answers each time.
 const STATUS_EVERY: Duration = Duration::from_secs(1);
-/// A server that does not answer for this long is dialled again.
-const SILENCE_MAX: Duration = Duration::from_secs(120);
 const IN_USE: &str = "the server frees the slot of a silent process after 20 s. If this lasts, \
     another job uses the slot";
 
@@ -114,7 +112,7 @@ impl WalStream {
         begun.map_err(
             |error| if error.is(&[OBJECT_IN_USE]) { error.advise(IN_USE) } else { error },
         )?;
-        let PgConnection { incoming, outgoing } = connection;
+        let PgConnection { incoming, outgoing, .. } = connection;
         // The server must also hear from this process while the job takes no records.
         let mut status = JoinSet::new();
         let may_confirm = Arc::clone(&history.has_passed);
@@ -153,7 +151,6 @@ impl WalStream {
         self.decoder.origin = Arc::clone(&position.origin);
         let is_at_cut =
             |decoder: &WalDecoder| matches!(until, StreamEnd::Cut(cut) if decoder.reached >= cut);
-        let mut silent_since = Instant::now();
         loop {
             let mut messages = std::mem::take(&mut self.unread);
             if messages.is_empty() {
@@ -163,9 +160,6 @@ impl WalStream {
                     }
                     received => received?,
                 };
-            }
-            if messages.is_empty() && silent_since.elapsed() > SILENCE_MAX {
-                return again("the server has been silent for 2 minutes");
             }
             server.check_timeline().await?;
             let (mut events, mut rest) = (Vec::with_capacity(messages.len()), messages.iter());
@@ -187,9 +181,6 @@ impl WalStream {
                 self.apply(event, server, position, out).await?;
             }
             server.pushed.store(position.lsn.0, Ordering::Relaxed);
-            if !messages.is_empty() {
-                silent_since = Instant::now();
-            }
             server.check_watch()?;
             match until {
                 StreamEnd::Cut(cut) if is_at_cut(&self.decoder) => {
@@ -302,7 +293,7 @@ fn expect_keys<Out: Owned>(
 /// The messages that have arrived. Waits a short time for the first one.
 async fn receive(incoming: &mut MessageReader) -> Result<Vec<Bytes>> {
     let mut messages = Vec::new();
-    let mut next = tokio::time::timeout(STATUS_EVERY, incoming.next()).await.ok().transpose()?;
+    let mut next = incoming.next_within(STATUS_EVERY).await?;
     while let Some((kind, body)) = next {
         match kind {
             b'd' => messages.push(body),

@@ -11,10 +11,11 @@ use std::time::Duration;
 use gear_connectors::kit::{EndRequest, Reporter};
 
 use super::catalog::{TableCatalog, fingerprints};
+use super::membership::{changed_publication, membership};
 use super::mirror::TableListing;
 use super::position::Lsn;
-use super::publication::{PublishedTable, changed_publication, membership};
-use super::server::BEGIN_AGAIN;
+use super::publication::PublishedTable;
+use super::server::{BEGIN_AGAIN, END_OF_LOG};
 use super::slot;
 use super::snapshot_lock::SnapshotLock;
 use crate::connection::PgConnection;
@@ -102,10 +103,7 @@ impl CatalogWatch {
     async fn report_end(&mut self) -> Result<()> {
         let Some(request) = self.reporter.end_request() else { return Ok(()) };
         if self.end.is_none_or(|(known, _)| known != request) {
-            // Only what is flushed can be decoded.
-            let sql = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() \
-                ELSE pg_current_wal_flush_lsn() END";
-            let [end] = self.connection.row(sql).await?.ok_or_else(unexpected)?;
+            let [end] = self.connection.row(END_OF_LOG).await?.ok_or_else(unexpected)?;
             self.end = Some((request, end.parse().map_err(|()| unexpected())?));
         }
         if self.end.is_some_and(|(_, end)| self.pushed.load(Ordering::Relaxed) >= end.0) {

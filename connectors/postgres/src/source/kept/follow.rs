@@ -10,6 +10,7 @@ use super::{CONSENT, KeptColumn, KeptTable, KeptTables, RowBuffers, RowKeeper};
 use crate::error::{Result, stop};
 use crate::source::catalog::TableCatalog;
 use crate::source::columns::SentColumn;
+use crate::source::membership::is_republished;
 use crate::source::position::{Lsn, Position};
 use crate::source::publication::PublishedTable;
 use crate::source::server::SourceServer;
@@ -160,7 +161,7 @@ fn follow_table(
     let (id, has_other_key) = (table.id, !has_same_key(position, table, published));
     let snapshot = &mut Arc::make_mut(&mut position.origin).tables[known];
     let is_replaced = std::mem::replace(&mut snapshot.oid, published.table.oid) != snapshot.oid;
-    let is_republished = snapshot.membership != published.membership;
+    let is_republished = is_republished(&snapshot.membership, &published.membership);
     snapshot.membership.clone_from(&published.membership);
     let table = position.kept.table_mut(index);
     table.has_consent |= has_consent;

@@ -221,7 +221,7 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
     }
 
     /// Marks and compares a row in one pass, for a mirror. That can be repeated, so the position
-    /// stays. False if the row is quarantined.
+    /// stays. False if the row does not fit.
     pub(super) async fn refresh(&mut self, sent: &[TextValue<'_>], line: &[u8]) -> Result<bool> {
         let mut bytes = take(&mut self.buffers.read);
         let (old, new) = (self.find_present(sent, &mut bytes).await?, self.layout.merge(sent, &[]));
@@ -340,7 +340,7 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
     }
 
     /// Inserts or updates a row, or quarantines `input`. `None` if it does neither, because the
-    /// row lacks a column.
+    /// row lacks a column, or is one of a mirror.
     async fn put(
         &mut self,
         old: Option<&KeptRow<'_>>,
@@ -365,6 +365,11 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
                 Some(RowStatus::Shown)
             }
             Err(_) if self.layout.lacks_field(new, self.wanted) => None,
+            // The next read of a mirror has a type for the column that can hold the value.
+            Err(reason) if self.position.kept.is_mirror() => {
+                self.position.kept.set_stale(&self.wanted.name, reason, self.out.reporter());
+                None
+            }
             Err(reason) => {
                 if let Some(old) = old {
                     let first = if let ChangeCause::Resync(_) = cause {

@@ -30,8 +30,8 @@ const PATIENCE_MIN: Duration = Duration::from_secs(1);
 const PATIENCE_MAX: Duration = Duration::from_secs(8);
 /// A mirror commits once a minute, and has no other way to copy a table.
 const MIRROR_PATIENCE_MAX: Duration = Duration::from_secs(60);
-/// While a standby makes a snapshot, the stream stays this far behind, so as not to pass its cut.
-const STANDBY_LAG: Duration = Duration::from_millis(500);
+/// While the server makes a snapshot, the stream stays this far behind, so as not to pass its cut.
+const STREAM_LAG: Duration = Duration::from_millis(500);
 /// After a try that has failed, the stream runs this many times as long as it has waited.
 const STREAM_TIMES: u32 = 2;
 /// The warning about a delay is repeated after this many tries, which take about ten minutes.
@@ -156,7 +156,8 @@ impl ResyncTurns {
         Ok((connection, snapshot, length))
     }
 
-    /// Waits for the snapshot of a turn. A standby can take any time, so it streams meanwhile.
+    /// Waits for the snapshot of a turn. A standby can take any time, and a mirror waits a minute
+    /// for open transactions, so these stream meanwhile.
     async fn begin<Out: Owned>(
         &self,
         connection: &mut PgConnection,
@@ -168,10 +169,13 @@ impl ResyncTurns {
         let (reporter, mut streamed) = (server.reporter.clone(), Lsn(0));
         let mut begin = pin!(snapshot::begin(connection, &server.changes.snapshot_lock, &reporter));
         loop {
-            let replayed = server.replayed().await?;
-            let patience = replayed.map_or(self.patience() + TURN, |_| STANDBY_LAG);
+            let replayed = match self.is_mirror {
+                true => Some(server.end_of_log().await?),
+                false => server.replayed().await?,
+            };
+            let patience = replayed.map_or(self.patience() + TURN, |_| STREAM_LAG);
             if let Ok(begun) = tokio::time::timeout(patience, &mut begin).await {
-                let passed = || Error::of_lock("the stream has passed the snapshot of the standby");
+                let passed = || Error::of_lock("the stream has passed the snapshot");
                 return Some(begun?).filter(|it| it.cut >= streamed).ok_or_else(passed);
             }
             streamed = replayed.ok_or_else(|| Error::of_lock(WAITS_FOR_WRITERS))?;

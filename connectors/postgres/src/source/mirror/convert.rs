@@ -16,7 +16,7 @@ const DAY_MICROS: i64 = 86_400_000_000;
 const TIMES: RangeInclusive<i64> = -719_162 * DAY_MICROS..=2_932_897 * DAY_MICROS - 1;
 
 /// Why Iceberg does not get a value as it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Misfit {
     Time,
     NotANumber,
@@ -27,22 +27,19 @@ pub(super) enum Misfit {
 }
 
 impl Misfit {
-    /// What the value is, and what the copy has in its place.
-    pub(super) const fn describe(self) -> [&'static str; 2] {
+    /// What the value is, if only a text can hold it.
+    pub(super) const fn describe(self) -> Option<&'static str> {
         match self {
-            Self::Time => [
-                "a time that is infinite or outside the years 1 to 9999",
-                "the nearest time that fits",
-            ],
-            Self::NotANumber => ["`NaN`", "null"],
-            Self::Dimensions => ["an array of several dimensions", "null"],
-            Self::Bounds => ["an array that does not begin at 1", "its elements"],
-            Self::OtherType => ["a value of an earlier type", "null until the table is read again"],
+            Self::Time => Some("a time that is infinite or outside the years 1 to 9999"),
+            Self::NotANumber => Some("`NaN`"),
+            Self::Dimensions => Some("an array of several dimensions"),
+            Self::Bounds => Some("an array that does not begin at 1"),
+            Self::OtherType => None,
         }
     }
 }
 
-/// Appends the value of a column, or what stands for it. That is nothing for the misfit of a key.
+/// Appends the value of a column. A misfit is null, or nothing in a key.
 #[inline]
 pub(super) fn put_value(
     column: &MirrorColumn,
@@ -79,8 +76,10 @@ fn put_list(kind: PrimitiveType, text: &str, out: &mut Vec<u8>) -> Result<(), Mi
     // An element that begins with a brace has quotes.
     if text.find('{').is_some_and(|at| text[at..].starts_with("{{")) {
         return Err(Misfit::Dimensions);
+    } else if text.starts_with('[') {
+        return Err(Misfit::Bounds);
     }
-    let mut result = if text.starts_with('[') { Err(Misfit::Bounds) } else { Ok(()) };
+    let mut result = Ok(());
     if !elements.is_empty() {
         put_long(elements.len() as i64, out);
     }
@@ -113,12 +112,12 @@ fn put_primitive(kind: PrimitiveType, text: &str, out: &mut Vec<u8>) -> Result<(
         }
         PrimitiveType::Date | PrimitiveType::Timestamp | PrimitiveType::Timestamptz => {
             let time = micros(text).ok_or(Misfit::OtherType)?;
-            let near = time.clamp(*TIMES.start(), *TIMES.end());
-            put_long(
-                if kind == PrimitiveType::Date { near.div_euclid(DAY_MICROS) } else { near },
-                out,
-            );
-            return if near == time { Ok(()) } else { Err(Misfit::Time) };
+            if !TIMES.contains(&time) {
+                return Err(Misfit::Time);
+            }
+            let unit = if kind == PrimitiveType::Date { DAY_MICROS } else { 1 };
+            put_long(time.div_euclid(unit), out);
+            Some(())
         }
     };
     put.ok_or(Misfit::OtherType)
@@ -178,23 +177,21 @@ mod tests {
         assert_eq!(put(MONEY, true, "{NaN,NULL}"), (vec![2, 4, 0, 0, 0], Some(Misfit::NotANumber)));
         assert_eq!(put(PrimitiveType::Int, true, "{}"), (vec![2, 0], None));
         assert_eq!(put(PrimitiveType::Int, true, "{{1}}"), (vec![0], Some(Misfit::Dimensions)));
-        assert_eq!(
-            put(PrimitiveType::Int, true, "[0:0]={1}"),
-            (vec![2, 2, 2, 2, 0], Some(Misfit::Bounds))
-        );
+        assert_eq!(put(PrimitiveType::Int, true, "[0:0]={1}"), (vec![0], Some(Misfit::Bounds)));
         assert_eq!(
             put(PrimitiveType::String, true, r#"{"{{"}"#),
             (b"\x02\x02\x02\x04{{\0".into(), None)
         );
-        for (text, nearest, misfit) in [
-            ("0001-01-01", -719_162, None),
-            ("0044-03-15 BC", -719_162, Some(Misfit::Time)),
-            ("9999-12-31", 2_932_896, None),
-            ("10000-01-01", 2_932_896, Some(Misfit::Time)),
-            ("infinity", 2_932_896, Some(Misfit::Time)),
+        for (text, day) in [
+            ("0001-01-01", Some(-719_162)),
+            ("0044-03-15 BC", None),
+            ("9999-12-31", Some(2_932_896)),
+            ("10000-01-01", None),
+            ("infinity", None),
         ] {
-            let (bytes, found) = put(PrimitiveType::Date, false, text);
-            assert_eq!((take_long(&mut &bytes[1..]), found), (Some(nearest), misfit), "{text}");
+            let (bytes, misfit) = put(PrimitiveType::Date, false, text);
+            let expected = (day, day.is_none().then_some(Misfit::Time));
+            assert_eq!((take_long(&mut &bytes[1..]), misfit), expected, "{text}");
         }
     }
 

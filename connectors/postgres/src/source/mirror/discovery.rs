@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gear_connectors::internal::mirror::{PrimitiveType, split_table_name, table_name};
 use postgres_protocol::escape::escape_identifier;
+use serde::{Deserialize, Serialize};
 
 use super::MirrorSource;
 use super::listing::{ListedTable, TableListing};
 use super::types::TypeCatalog;
 use crate::connection::{PgConnection, columns};
-use crate::error::{Error, Result, again};
+use crate::error::{Error, Result, again, stop};
 use crate::source::advice::{self, SetupAdviser};
 use crate::source::columns::SentColumn;
 use crate::source::position::Position;
@@ -22,12 +23,15 @@ const REPLICATION_GRANT: &str = "SELECT format(CASE WHEN rds IS NULL \
     FROM pg_roles, to_regrole('rds_replication') rds WHERE rolname = current_user \
       AND NOT (rolsuper OR rolreplication OR coalesce(pg_has_role(rds, 'MEMBER'), false))";
 
+/// A message names at most this many statements. People cannot review more in one line.
+const STATEMENTS_SHOWN_MAX: usize = 20;
+
 /// A table as the catalog has it at the start of a read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FoundTable {
     pub(crate) name: String,
     pub(crate) oid: u32,
-    /// See [`membership`](crate::source::publication::membership).
+    /// See [`membership`](crate::source::membership::membership).
     pub(crate) membership: String,
     /// Those that are sent, in the table's order.
     pub(crate) columns: Vec<FoundColumn>,
@@ -49,17 +53,38 @@ pub(crate) struct FoundColumn {
     pub(crate) place_in_key: Option<usize>,
 }
 
+/// A column under any name, for as long as it has its type. A position keeps it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct ColumnIdentity {
+    pub(crate) table: u32,
+    /// `attnum`.
+    pub(crate) number: i16,
+    pub(crate) type_oid: u32,
+}
+
+impl FoundTable {
+    pub(super) fn identities(&self) -> impl Iterator<Item = (&str, ColumnIdentity)> {
+        self.columns.iter().map(|FoundColumn { sent, number, .. }| {
+            let (table, number, type_oid) = (self.oid, *number, sent.type_oid);
+            (&*sent.name, ColumnIdentity { table, number, type_oid })
+        })
+    }
+}
+
 /// Looks at one database.
 pub(super) struct Discovery<'a> {
     pub(super) settings: &'a MirrorSource,
     pub(super) connection: &'a mut PgConnection,
     pub(super) publication: &'a Publication,
+    pub(super) version: u32,
+    /// The columns that have had a value which only a text can hold.
+    pub(super) texts: &'a BTreeSet<ColumnIdentity>,
     /// What holds for as long as the database stays as it is.
     pub(super) warnings: Vec<String>,
 }
 
 impl Discovery<'_> {
-    fn unskipped(&self, listing: &TableListing) -> Result<Vec<ListedTable>> {
+    pub(super) fn unskipped(&self, listing: &TableListing) -> Result<Vec<ListedTable>> {
         let mut tables = listing.tables()?;
         tables.retain(|it| !self.settings.skipped.contains(&it.name));
         Ok(tables)
@@ -72,37 +97,77 @@ impl Discovery<'_> {
         PublishedTable::of(self.connection, self.publication, table, listed.lookup.clone()).await
     }
 
-    /// Stops with all statements that a first start needs. A new publication gets its tables by
-    /// name: `FOR ALL TABLES` would make the updates of each later table without a key fail.
-    pub(super) async fn check_ready(&mut self, listing: &TableListing, version: u32) -> Result<()> {
-        let publication = self.publication;
+    /// Stops unless a first start has all that it needs.
+    pub(super) async fn check_ready(&mut self, listing: &TableListing) -> Result<()> {
+        let missing = self.missing_statements(listing).await?;
+        if missing.len() > STATEMENTS_SHOWN_MAX {
+            return stop(format_args!(
+                "the database is not ready; add `--dry-run`, which prints the {} statements that \
+                 it needs",
+                missing.len()
+            ));
+        }
+        advice::demand(&missing)
+    }
+
+    /// The statements that a first start needs. A new publication gets its tables by name: `FOR ALL
+    /// TABLES` would make the updates of each later table without a key fail.
+    pub(super) async fn missing_statements(
+        &mut self,
+        listing: &TableListing,
+    ) -> Result<Vec<String>> {
+        let (publication, version) = (self.publication, self.version);
+        let publishable = TableListing::publishable(self.connection).await?;
+        let all = listing.tables()?.into_iter().chain(publishable.tables()?);
+        let names = BTreeSet::from_iter(all.map(|it| it.name));
+        // The table that was meant may be one whose rows must not leave the database.
+        if let Some(unknown) = self.settings.skipped.difference(&names).next() {
+            return stop(format_args!(
+                "`--skip` names `{unknown}`, and the database has no such table; correct its name"
+            ));
+        }
         let mut missing =
             SetupAdviser { connection: self.connection, publication, version }.basics().await?;
         missing.extend(self.connection.query(REPLICATION_GRANT).await?.into_iter().flatten());
-        let listing = match publication.is_empty {
-            true => &TableListing::publishable(self.connection).await?,
-            false => listing,
-        };
-        for listed in self.unskipped(listing)? {
-            if publication.is_empty {
-                let mut published = self.find(&listed).await?;
-                published.is_kept = published.table.key_len > 0;
-                let mut adviser =
-                    SetupAdviser { connection: self.connection, publication, version };
-                match adviser.publishing(&published).await {
-                    Err(Error::Other(it)) if it.is_final() => {
-                        self.warnings
-                            .push(format!("{} is not among these tables: {it}", listed.name));
-                        continue;
-                    }
-                    statements => missing.extend(statements?),
-                }
-            }
-            missing.extend(listed.grants);
+        for listed in self.unskipped(if publication.is_empty { &publishable } else { listing })? {
+            missing.extend(match publication.is_empty {
+                true => self.adding(&listed).await?,
+                false => listed.grants,
+            });
         }
         let mut seen = BTreeSet::new();
         missing.retain(|it| seen.insert(it.clone()));
-        advice::demand(&missing)
+        Ok(missing)
+    }
+
+    /// The statements that add a table to the publication. There are none if that would do harm.
+    pub(super) async fn adding(&mut self, listed: &ListedTable) -> Result<Vec<String>> {
+        let mut published = self.find(listed).await?;
+        (published.is_kept, published.is_mirrored) = (published.table.key_len > 0, true);
+        let Self { publication, version, .. } = *self;
+        let mut adviser = SetupAdviser { connection: self.connection, publication, version };
+        match adviser.publishing(&published).await {
+            Err(Error::Other(it)) if it.is_final() => {
+                self.warnings.push(format!("{} is not among these tables: {it}", listed.name));
+                Ok(Vec::new())
+            }
+            statements => Ok([statements?, listed.grants.clone()].concat()),
+        }
+    }
+
+    /// The columns that the copy of a table gets, once it has the statements of [`Self::adding`].
+    pub(super) async fn planned_columns(
+        &mut self,
+        listed: &ListedTable,
+    ) -> Result<Vec<FoundColumn>> {
+        let mut published = self.find(listed).await?;
+        if published.membership.is_empty() {
+            published.catalog.members.values_mut().for_each(|it| it.sends_key = true);
+        }
+        self.narrow(&listed.name, &mut published);
+        let oids = published.table.columns.iter().map(|it| it.type_oid);
+        let types = TypeCatalog::read(self.connection, oids).await?;
+        Ok(self.columns(&listed.name, &published, &types))
     }
 
     /// The tables to mirror. A new one waits until the user can read it.
@@ -149,6 +214,17 @@ impl Discovery<'_> {
             "with the encoding SQL_ASCII, a text that is not UTF-8 would stop the mirror".into()
         }));
         self.warn_of_settings(&listing.tables()?, &found);
+        for (table, parent) in found.iter().zip(&published) {
+            let children = parent.catalog.children();
+            let lacking = children.filter(|(oid, _)| found.iter().all(|it| it.oid != **oid));
+            self.warnings.extend(lacking.map(|(_, child)| {
+                format!(
+                    "{}: {} inherits from it and is not mirrored, so no copy has its rows; \
+                     `--dry-run` prints the statements that add it",
+                    table.name, child.name
+                )
+            }));
+        }
         Ok((published, found))
     }
 
@@ -199,12 +275,14 @@ impl Discovery<'_> {
     ) -> Vec<FoundColumn> {
         let column = |(index, sent): (usize, SentColumn)| {
             let place_in_key = (index < published.table.key_len).then_some(index);
-            let is_text = self.settings.texts.iter().any(|it| names_column(it, table, &sent.name));
+            let (number, type_oid) = (published.catalog.number_of(&sent.name), sent.type_oid);
+            let identity = ColumnIdentity { table: published.table.oid, number, type_oid };
+            let is_text = self.texts.contains(&identity)
+                || self.settings.texts.iter().any(|it| names_column(it, table, &sent.name));
             let (kind, is_list) = match is_text {
                 true => (PrimitiveType::String, false),
                 false => types.kind_of(&sent, place_in_key.is_some()),
             };
-            let number = published.catalog.number_of(&sent.name);
             FoundColumn { sent, number, kind, is_list, place_in_key }
         };
         let mut columns = Vec::from_iter(published.columns().into_iter().enumerate().map(column));

@@ -1,28 +1,29 @@
-//! Makes the records of a mirror from kept rows, and tells of each value that it has to alter.
+//! Makes the records of a mirror from kept rows, and notes the columns that have to become texts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError};
 
 use gear_connectors::internal::Shape;
-use gear_connectors::internal::mirror::{MirrorColumn, MirrorRecord, RecordKind, shell_word};
+use gear_connectors::internal::mirror::{MirrorColumn, MirrorRecord, RecordKind};
 use gear_connectors::kit::Reporter;
 
-use super::FoundTable;
 use super::convert::{Misfit, put_value};
+use super::{ColumnIdentity, FoundTable};
 use crate::Change;
 use crate::source::row::{ColumnValues, is_absent};
 use crate::source::warnings::LastingWarnings;
 use crate::source::{MirroredType, SourceTable};
 
-/// The values that the copies have in another form, since the start of this process.
+/// The values that have not fitted their columns, since the start of this process.
 #[derive(Default)]
 pub(super) struct AlteredValues(Mutex<AlteredCounts>);
 
 #[derive(Default)]
 pub(super) struct AlteredCounts {
+    /// Those of an earlier type, which are null until their table is read again.
     pub(super) by_table: BTreeMap<String, u64>,
-    /// The columns, as `table.column`, of which the user has heard.
-    warned: BTreeSet<(String, Misfit)>,
+    /// The columns that the next read copies as texts.
+    pub(super) need_text: BTreeSet<ColumnIdentity>,
 }
 
 impl AlteredValues {
@@ -34,6 +35,8 @@ impl AlteredValues {
 /// Encodes the rows of one table.
 pub(super) struct RowEncoder {
     pub(super) table: String,
+    /// Its columns by their names.
+    pub(super) identities: BTreeMap<String, ColumnIdentity>,
     /// They are known when the position has followed the catalog, which is before the first row.
     pub(super) columns: OnceLock<Arc<[MirrorColumn]>>,
     pub(super) altered: Arc<AlteredValues>,
@@ -50,7 +53,7 @@ impl RowEncoder {
         self.columns.get().map_or(&[], |it| it)
     }
 
-    /// Only a row whose key does not fit is refused: the nearest value may be the key of another.
+    /// A row is refused if the copy would have another value. Its table is then read again.
     #[inline]
     fn encode(&self, change: &Change<ColumnValues<'_>>) -> Result<MirrorRecord, String> {
         let kind = match change {
@@ -61,33 +64,30 @@ impl RowEncoder {
         let row = *change.row();
         let bytes = row.values.iter().map(|it| it.as_ref().map_or(1, |it| it.len() + 8)).sum();
         let mut record = MirrorRecord::begin(kind, &self.table, bytes);
+        let mut fits = true;
         for column in self.columns().iter().filter(|it| it.is_key || kind != RecordKind::Delete) {
             if let Err(misfit) = put_value(column, text_of(row, column), &mut record.0) {
-                self.note(column, misfit)?;
+                fits &= self.note(column, misfit);
             }
         }
-        Ok(record)
+        fits.then_some(record).ok_or_else(|| "a value does not fit its type in Iceberg".into())
     }
 
+    /// True if the row can go on with null in this column.
     #[cold]
-    fn note(&self, column: &MirrorColumn, misfit: Misfit) -> Result<(), String> {
-        let (table, [what, instead]) = (&self.table, misfit.describe());
-        let (name, path) = (&column.name, format!("{table}.{}", column.name));
-        let remedy = match misfit {
-            Misfit::OtherType => String::new(),
-            _ => format!("; to copy its text instead, add `--as-text {}`", shell_word(&path)),
+    fn note(&self, column: &MirrorColumn, misfit: Misfit) -> bool {
+        let (table, name, mut counts) = (&self.table, &column.name, self.altered.counts());
+        let Some(what) = misfit.describe() else {
+            *counts.by_table.entry(table.clone()).or_default() += 1;
+            return !column.is_key;
         };
-        if column.is_key {
-            return Err(format!("its key `{name}` has {what}{remedy}"));
-        }
-        let mut counts = self.altered.counts();
-        *counts.by_table.entry(table.clone()).or_default() += 1;
-        if counts.warned.insert((path, misfit)) {
+        if self.identities.get(name).is_some_and(|it| counts.need_text.insert(*it)) {
             self.reporter.warn(format_args!(
-                "{table}: the column `{name}` has {what}, for which the copy has {instead}{remedy}"
+                "{table}: the column `{name}` has {what}, which its type in Iceberg cannot hold, \
+                 so it becomes a `string` with PostgreSQL's text"
             ));
         }
-        Ok(())
+        false
     }
 
     /// The index of a kept column for which the row is refused.

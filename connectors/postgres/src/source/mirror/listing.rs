@@ -7,7 +7,7 @@ use postgres_protocol::escape::escape_literal;
 
 use crate::connection::{PgConnection, QueryRows, columns};
 use crate::error::Result;
-use crate::source::publication::publishes;
+use crate::source::membership::publishes;
 
 /// The statements that the user needs to read all rows and published columns of the table `c`.
 const GRANTS: &str = "\

@@ -8,6 +8,7 @@ mod discovery;
 mod encoder;
 mod listing;
 mod races;
+mod review;
 mod types;
 
 use std::collections::BTreeSet;
@@ -19,7 +20,7 @@ use gear_connectors::internal::mirror::{ConnectorUser, MirrorRecord, TableState,
 use gear_connectors::kit::{self, Failure, KitSource, Output, Reader, Reporter};
 
 use self::discovery::Discovery;
-pub(super) use self::discovery::{FoundColumn, FoundTable};
+pub(super) use self::discovery::{ColumnIdentity, FoundColumn, FoundTable};
 use self::encoder::{AlteredValues, RowEncoder};
 pub(super) use self::listing::TableListing;
 use self::races::MigrationRaces;
@@ -71,6 +72,15 @@ impl Database {
             .as_ref()
             .map(|it| &*it.database)
             .map_err(|it| it.explain(ConnectorUser::Mirror))
+    }
+
+    /// The lines of `gear-mirror --dry-run`. It changes nothing in the database.
+    #[doc(hidden)]
+    pub fn review(&self, settings: &MirrorSource) -> Result<Vec<String>, Failure> {
+        let database = Self { used_by: ConnectorUser::Mirror, ..self.clone() };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let script = runtime.block_on(review::script(&database, settings));
+        script.map_err(|error| error.failure(false).of(self))
     }
 
     /// The source of `gear-mirror`.
@@ -137,6 +147,16 @@ impl MirrorReader {
         again(cause)
     }
 
+    fn encoder(&self, found: &FoundTable, reporter: &Reporter) -> Arc<RowEncoder> {
+        Arc::new(RowEncoder {
+            table: found.name.clone(),
+            identities: found.identities().map(|(name, it)| (name.to_owned(), it)).collect(),
+            columns: OnceLock::new(),
+            altered: Arc::clone(&self.altered),
+            reporter: reporter.clone(),
+        })
+    }
+
     async fn read_tables(&self, after: Option<Position>, out: &mut Output<Self>) -> Result<()> {
         let (settings, reporter) = (&self.settings, out.reporter().clone());
         reporter.set_behind(true);
@@ -161,16 +181,20 @@ impl MirrorReader {
             self.check_slot_is_free(&mut connection).await?;
         }
         let listing = TableListing::published(&mut connection, &settings.publication).await?;
+        let mut texts = after.as_ref().map(|it| it.kept.text_columns()).unwrap_or_default();
+        texts.append(&mut self.altered.counts().need_text);
         let warnings = Vec::new();
         let mut discovery = Discovery {
             settings,
             connection: &mut connection,
             publication: &publication,
+            version,
+            texts: &texts,
             warnings,
         };
         let discovered = async {
             if after.is_none() {
-                discovery.check_ready(&listing, version).await?;
+                discovery.check_ready(&listing).await?;
             }
             discovery.tables(&listing, after.as_ref()).await
         };
@@ -178,16 +202,7 @@ impl MirrorReader {
         reporter.gauge("lasting_warnings", discovery.warnings.len() as u64);
         self.warnings.show(discovery.warnings, &reporter);
         let (published, found) = discovered?;
-        let encoder = |it: &FoundTable| {
-            let (altered, reporter) = (Arc::clone(&self.altered), reporter.clone());
-            Arc::new(RowEncoder {
-                table: it.name.clone(),
-                columns: OnceLock::new(),
-                altered,
-                reporter,
-            })
-        };
-        let encoders = Vec::from_iter(found.iter().map(encoder));
+        let encoders = Vec::from_iter(found.iter().map(|it| self.encoder(it, &reporter)));
         let changes = self
             .changes
             .with_tables(encoders.iter().zip(&found).map(|(it, found)| it.table(found)).collect());
@@ -202,6 +217,8 @@ impl MirrorReader {
         server.listing = Some(Arc::new(listing));
         let follow = |_: &_, position: &mut Position, end| {
             position.kept.fix_options(options);
+            let present = found.iter().flat_map(FoundTable::identities).map(|it| it.1);
+            position.kept.set_text_columns(present.filter(|it| texts.contains(it)).collect());
             kept::follow_mirrored(&found, position, end, &reporter);
         };
         let before = after.as_ref().map(|it| Arc::clone(&it.kept));
@@ -223,6 +240,9 @@ impl MirrorReader {
                 self.report(&position, &reporter);
                 turns.step(&mut stream, &mut server, &mut position, out).await?;
                 self.races.reset();
+                if !self.altered.counts().need_text.is_empty() {
+                    return again("a column becomes a text");
+                }
             }
         };
         let read: Result<()> = read.await;

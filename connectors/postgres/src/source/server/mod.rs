@@ -47,6 +47,9 @@ const NEEDS_REPLICATION: &str = "run `ALTER ROLE .. REPLICATION` for the job's u
 pub(super) const WAITS_FOR_WRITERS: &str = "creating a slot waits for the transactions that are \
     open; `pg_stat_activity` shows them";
 
+/// Up to where the server can decode its log: only what is flushed.
+pub(super) const END_OF_LOG: &str = "SELECT CASE WHEN pg_is_in_recovery() \
+    THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
 pub(super) const NOW: &str = "(extract(epoch FROM now()) * 1000000)::bigint";
 
 pub(super) struct SourceServer<'a, Out> {
@@ -341,11 +344,9 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
     }
 
     pub(super) async fn replication(&self) -> Result<PgConnection> {
-        let opened = PgConnection::open(&self.changes.database, true).await;
+        let opened = PgConnection::open_watched(&self.changes.database, true).await;
         let mut connection = opened.map_err(|error| error.advise_on_right(NEEDS_REPLICATION))?;
-        connection
-            .query(&format!("{}; {REPLICATION_SETTINGS}", settings(SettingScope::Session)))
-            .await?;
+        connection.query(REPLICATION_SETTINGS).await?;
         Ok(connection)
     }
 
@@ -372,6 +373,12 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
         self.connection.row(sql).await?.map(|[lsn]| number(&lsn)).transpose()
     }
 
+    /// See [`END_OF_LOG`].
+    pub(super) async fn end_of_log(&mut self) -> Result<Lsn> {
+        let [end] = self.connection.row(END_OF_LOG).await?.ok_or_else(unexpected)?;
+        number(&end)
+    }
+
     /// The server's time.
     pub(super) async fn now(&mut self) -> Result<i64> {
         let [now] = self.connection.row(&format!("SELECT {NOW}")).await?.ok_or_else(unexpected)?;
@@ -382,7 +389,7 @@ impl<'a, Out: Owned> SourceServer<'a, Out> {
     pub(super) async fn watch(&mut self, begun: Lsn) -> Result<AbortHandle> {
         let Changes { database, publication, slot, released, .. } = self.changes;
         let watch = CatalogWatch {
-            connection: PgConnection::open(database, false).await?,
+            connection: PgConnection::open_watched(database, false).await?,
             slot: slot.clone(),
             publication: publication.clone(),
             tables: self.tables.clone(),
@@ -444,7 +451,7 @@ pub(super) async fn log_in(database: &Database, slot: &str) -> Result<(PgConnect
     if !(1..=SLOT_BYTES_MAX).contains(&slot.len()) || !slot.bytes().all(is_valid) {
         return stop("the name of a slot has up to 63 small letters, digits and `_`");
     }
-    let mut connection = PgConnection::open(database, false).await?;
+    let mut connection = PgConnection::open_watched(database, false).await?;
     let sql = "SELECT current_setting('server_version_num')";
     let [version] = connection.row(sql).await?.ok_or_else(unexpected)?;
     match number(&version)? {

@@ -10,12 +10,14 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::{BEGIN_AGAIN, SourceServer, replaced};
 use crate::connection::PgConnection;
-use crate::error::{Result, again, unexpected};
+use crate::error::{Result, again, stop, unexpected};
 use crate::source::history::StreamGap;
 use crate::source::kept::SlotState;
+use crate::source::membership::{changed_publication, is_republished, publication_of};
 use crate::source::position::{Lsn, Position, PositionOrigin};
-use crate::source::publication::{PublishedTable, changed_publication, publication_of};
+use crate::source::publication::PublishedTable;
 use crate::source::{ChangeReader, slot};
+use crate::sqlstate::PROTOCOL_VIOLATION;
 use crate::table::number;
 
 /// From this version on, a server in recovery can decode its log.
@@ -25,6 +27,8 @@ const VERSION_WITH_FAILOVER: u32 = 170_000;
 /// How often the source looks whether an epoch has saved that its slot is lost.
 const SAVED_POLL: Duration = Duration::from_millis(50);
 const SAVED_WARNING: Duration = Duration::from_secs(60);
+const BEHIND_POOLER: &str = "a pooler such as PgBouncer does not pass replication on, so give \
+    the URL of the database itself";
 
 impl<Out: Owned> SourceServer<'_, Out> {
     /// Makes sure that the server has all that follows a position. Without one, creates the slot.
@@ -35,7 +39,13 @@ impl<Out: Owned> SourceServer<'_, Out> {
         out: &mut Output<impl ChangeReader<Out>>,
         follow: impl FnOnce(&Self, &mut Position, Lsn),
     ) -> Result<Position> {
-        let mut replication = self.replication().await?;
+        let mut replication = match self.replication().await {
+            // The same address has just taken an ordinary connection.
+            Err(error) if after.is_none() && error.is(&[PROTOCOL_VIOLATION]) => {
+                return stop(error.advise(BEHIND_POOLER).failure(false));
+            }
+            opened => opened?,
+        };
         // It can be promoted at any moment, so this is asked before its timeline.
         let is_primary =
             self.connection.query("SELECT 1 WHERE pg_is_in_recovery()").await?.is_empty();
@@ -60,6 +70,12 @@ impl<Out: Owned> SourceServer<'_, Out> {
                     let cause = "the publication was made after changes that the job has not read";
                     let gap = position.kept.gap_of_slot(slot, position.lsn, keeps_all, label)?;
                     gap.or(stream_gap.map(|_| cause.to_owned()))
+                } else if position.kept.is_mirror()
+                    && !is_made_again
+                    && system == position.origin.system
+                    && timeline > position.origin.timeline
+                {
+                    Some("a standby was promoted that lacks changes which the copies have".into())
                 } else {
                     Some(position.kept.gap_of_server(is_made_again, label)?.to_owned())
                 };
@@ -102,9 +118,8 @@ impl<Out: Owned> SourceServer<'_, Out> {
         let tables = self.changes.tables.iter().zip(&self.tables);
         let are_new = tables.filter_map(|(wanted, now)| {
             let known = position.origin.tables.iter().find(|it| it.name == wanted.name)?;
-            let is_republished =
-                publication_of(&known.membership) != publication_of(&now.membership);
-            Some(is_republished && known.oid != now.table.oid)
+            let is_other = publication_of(&known.membership) != publication_of(&now.membership);
+            Some(is_other && known.oid != now.table.oid)
         });
         are_new.min().unwrap_or(false)
     }
@@ -250,7 +265,7 @@ impl<Out: Owned> SourceServer<'_, Out> {
             if table.oid != known.oid {
                 return replaced(&known.name);
             }
-            if *membership != known.membership {
+            if is_republished(&known.membership, membership) {
                 if !self.changes.ignores_schema_changes {
                     return changed_publication(&table.sql);
                 }

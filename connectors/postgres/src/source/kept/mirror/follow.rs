@@ -10,6 +10,7 @@ use gear_connectors::kit::Reporter;
 use super::{CopyPhase, MirroredTable};
 use crate::source::kept::follow::catalog_cause;
 use crate::source::kept::{KeptColumn, KeptTable, KeptTables};
+use crate::source::membership::is_republished;
 use crate::source::mirror::{FoundColumn, FoundTable};
 use crate::source::position::{Lsn, Position, TableSnapshot};
 
@@ -31,7 +32,8 @@ pub(crate) fn follow_mirrored(
         let FoundTable { name, oid, membership, .. } = table;
         let was = known.remove(name);
         let is_replaced = was.as_ref().is_some_and(|it| it.oid != *oid);
-        let is_republished = was.as_ref().is_some_and(|it| it.membership != *membership);
+        let is_republished =
+            was.as_ref().is_some_and(|it| is_republished(&it.membership, membership));
         // What a table went through under another name would only confuse its copy.
         let (columns, cuts) = match was.filter(|_| !is_replaced) {
             Some(was) => (was.columns, was.cuts),

@@ -61,8 +61,9 @@ impl<R: Reader<Position = Position, Out: Owned>> RowKeeper<'_, R> {
     async fn push_row(&mut self, sent: &[TextValue<'_>]) {
         let values = self.layout.merge(sent, &[]);
         let insert = Change::Insert(self.layout.row(&values));
-        let pushed = self.wanted.push(insert, self.at, self.position, self.out).await;
-        pushed.expect("only the value of a key can be refused");
+        if let Err(reason) = self.wanted.push(insert, self.at, self.position, self.out).await {
+            self.position.kept.set_stale(&self.wanted.name, reason, self.out.reporter());
+        }
     }
 
     async fn push_equal_rows(&mut self, row: LastRow<'_>) {

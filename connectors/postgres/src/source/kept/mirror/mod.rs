@@ -12,6 +12,7 @@ mod sweep;
 mod tests;
 mod turns;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use gear_connectors::internal::mirror::{MirrorColumn, MirrorRecord, TableEvent, TableState};
@@ -22,7 +23,8 @@ pub(crate) use self::follow::follow_mirrored;
 pub(crate) use self::turns::CopyTurns;
 use super::{KeptTables, ResyncPhase};
 use crate::source::ChangeReader;
-use crate::source::position::Position;
+use crate::source::mirror::ColumnIdentity;
+use crate::source::position::{Position, append, appended};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MirroredTables {
@@ -34,6 +36,10 @@ pub(super) struct MirroredTables {
     sweep: Option<u64>,
     /// The options that must stay as they were at the first start.
     fixed_options: String,
+    /// The columns that have had a value which only a text can hold.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    #[serde(serialize_with = "append", deserialize_with = "appended")]
+    text_columns: BTreeSet<ColumnIdentity>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +103,14 @@ impl KeptTables {
 
     pub(crate) fn fix_options(self: &mut Arc<Self>, options: String) {
         self.mirror_mut().fixed_options = options;
+    }
+
+    pub(crate) fn text_columns(&self) -> BTreeSet<ColumnIdentity> {
+        self.optional.mirror.as_ref().map(|it| it.text_columns.clone()).unwrap_or_default()
+    }
+
+    pub(crate) fn set_text_columns(self: &mut Arc<Self>, columns: BTreeSet<ColumnIdentity>) {
+        self.mirror_mut().text_columns = columns;
     }
 
     pub(crate) fn mirrored_columns(&self, index: usize) -> Arc<[MirrorColumn]> {

@@ -74,7 +74,7 @@ fn a_name_that_comes_back_makes_the_table_stale_and_a_new_table_goes_by_names() 
 
 #[test]
 fn the_position_of_a_mirror_keeps_its_encoding() {
-    let kept = copied().kept;
+    let mut kept = copied().kept;
     let end =
         b"\x01\x00\x01\x01\x01\x03\x00\x02id\x01\x00\x01\x01\x01a\x01\x00\x00\x02\x01b\x03\x00\x00\
         \x01\x00\x01\x02\x01\x02\x00\x00\x05\x00\x00\x00\x00\x00";
@@ -83,4 +83,8 @@ fn the_position_of_a_mirror_keeps_its_encoding() {
     assert_eq!(postcard::from_bytes::<KeptTables>(&stored).unwrap(), *kept);
     let without = postcard::from_bytes::<KeptTables>(&stored[..stored.len() - end.len()]);
     assert!(!without.unwrap().is_mirror());
+    kept.set_text_columns([ColumnIdentity { table: 7, number: 2, type_oid: 9 }].into());
+    let with_text = [&stored[..], b"\x01\x01\x07\x04\x09"].concat();
+    assert_eq!(postcard::to_vec(&kept).unwrap(), with_text);
+    assert_eq!(postcard::from_bytes::<KeptTables>(&with_text).unwrap(), *kept);
 }

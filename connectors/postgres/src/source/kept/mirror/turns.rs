@@ -136,7 +136,8 @@ impl<'a> CopyTurns<'a> {
         let (mut connection, snapshot, length) =
             self.turns.open(stream, server, position, out).await?;
         let end = Instant::now() + length;
-        connection.query("SAVEPOINT unlocked").await?;
+        // The changes of all tables wait while one of them is locked.
+        connection.query("SET lock_timeout = '1s'; SAVEPOINT unlocked").await?;
         for (&index, before) in due.iter().zip(&before).take_while(|_| Instant::now() < end) {
             if server.lock(&mut connection, index, before).await? {
                 let table =
