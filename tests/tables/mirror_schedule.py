@@ -30,6 +30,7 @@ TYPES = {
     "jsonb": "jsonb_build_object('n', n)",
     "int[]": "ARRAY[n, NULL]",
     "text[]": "ARRAY['{' || n, '', NULL]",
+    "nest": "ROW(n, ARRAY[enum_first(NULL::mood)])::nest",
 }
 NAMES = ["a", "b", "c", "d", "Mixed Case"]
 TABLES = ["one", "two", "three", '"Odd.Name"']
@@ -153,8 +154,10 @@ class Schedule:
         query = "SELECT quote_ident(conname) FROM pg_constraint WHERE conrelid = to_regclass(%s) AND contype = 'p'"
         rekey = [f"DROP CONSTRAINT {name}" for (name,) in self.database.execute(query, [table])]
         rekey += [f"ADD PRIMARY KEY ({key})" if key else "REPLICA IDENTITY FULL"]
-        query = "SELECT inhrelid::regclass::text FROM pg_inherits WHERE inhparent = to_regclass(%s)"
-        (partition,) = self.database.execute(query, [table]).fetchone() or [table]
+        query = """SELECT inhrelid::regclass::text, pg_get_expr(relpartbound, oid) FROM pg_inherits
+            JOIN pg_class ON oid = inhrelid WHERE inhparent = to_regclass(%s)"""
+        partition, bound = self.database.execute(query, [table]).fetchone() or [table, "DEFAULT"]
+        (label,) = self.database.execute("SELECT enum_first(NULL::mood)::text").fetchone()
         return self.dice.choice(
             [
                 *[f"{alter} ADD {one} {kind}"] * 2,
@@ -177,6 +180,12 @@ class Schedule:
                     DROP TABLE {table}; ALTER TABLE {new} RENAME TO {table}""",
                 f"""ALTER PUBLICATION lake DROP TABLE {table}; DELETE FROM {table} WHERE id::int % 9 = 0;
                     ALTER PUBLICATION lake ADD TABLE {table}""",
+                f"""{alter} SET SCHEMA away; DELETE FROM away.{table} WHERE id::int % 7 = 0;
+                    ALTER TABLE away.{table} SET SCHEMA public""",
+                f"""{alter} DETACH PARTITION {partition}; ALTER TABLE {partition} SET SCHEMA away;
+                    DELETE FROM away.{partition} WHERE id::int % 3 = 0; ALTER TABLE away.{partition} SET SCHEMA public;
+                    {alter} ATTACH PARTITION {partition} {bound}""",
+                *[f"ALTER TYPE mood RENAME VALUE '{label}' TO '{new}'"] * 2,
             ]
         )
 
@@ -235,6 +244,7 @@ class Schedule:
         """Returns the log and the fault, if there is one."""
         try:
             scope = "FOR TABLES IN SCHEMA public" if self.is_by_schema else "FOR TABLE anchor"
+            self.run("CREATE SCHEMA away; CREATE TYPE mood AS ENUM ('ok'); CREATE TYPE nest AS (n int, moods mood[])")
             self.run("CREATE TABLE anchor (id int PRIMARY KEY); INSERT INTO anchor VALUES (1)")
             self.run(f"CREATE PUBLICATION lake {scope} WITH (publish_via_partition_root)")
             for table in TABLES[:2]:

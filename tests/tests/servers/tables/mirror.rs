@@ -32,7 +32,7 @@ impl Mirror {
         self.shop.room.command(&[&ends[..], &own, options].concat())
     }
 
-    fn start_as(&self, url: &str, catalog: &str, options: &[&str]) -> Running {
+    pub(super) fn start_as(&self, url: &str, catalog: &str, options: &[&str]) -> Running {
         let mut command = self.command(url, catalog, options);
         command.envs(self.shop.services.s3_variables()).env("AWS_REGION", "us-east-1");
         self.shop.room.start_command(command)
@@ -67,7 +67,7 @@ impl Mirror {
         self.await_equal(job);
     }
 
-    fn iceberg(&self, action: &str, table: &str) -> Vec<Value> {
+    pub(super) fn iceberg(&self, action: &str, table: &str) -> Vec<Value> {
         python(&self.shop.services, &[action, &format!("{}_public.{table}", self.name)])
     }
 
@@ -154,6 +154,11 @@ fn the_copies_follow_the_migrations_that_users_have_reported() {
          CREATE TABLE teens PARTITION OF days FOR VALUES FROM (13) TO (20); COMMIT",
         "CREATE TYPE pair AS (a int); ALTER TABLE events ADD pair pair DEFAULT ROW(1)",
         "ALTER TYPE pair ADD ATTRIBUTE b int",
+        "CREATE TYPE mood AS ENUM ('ok'); CREATE DOMAIN moods AS mood[];
+         CREATE TYPE nest AS (moods moods, pair pair);
+         ALTER TABLE events ADD nest nest DEFAULT ROW('{ok}', ROW(1, 2))",
+        "ALTER TYPE mood RENAME VALUE 'ok' TO 'fine'",
+        "ALTER TYPE pair DROP ATTRIBUTE b",
         "ALTER PUBLICATION lake SET (publish = 'insert, update, delete')",
         "TRUNCATE other.later",
         // pgEdge/coldfront 66
@@ -171,25 +176,45 @@ fn the_copies_follow_the_migrations_that_users_have_reported() {
 
 /// readysettech/readyset 1169
 #[test]
-fn a_value_that_does_not_fit_is_named_and_the_advice_keeps_it() {
+fn a_column_becomes_a_text_when_iceberg_cannot_hold_one_of_its_values() {
     let mirror = Mirror::new(
         "misfits",
         &format!(
             "CREATE TABLE odd (id date PRIMARY KEY, day date, price numeric(4, 2), grid int[]);
-             INSERT INTO odd VALUES ('2027-01-05', '0044-03-15 BC', 'NaN', '{{{{1}}}}'),
-               ('infinity', NULL, NULL, NULL); {PUBLISH}"
+             INSERT INTO odd VALUES ('2027-01-05', '0044-03-15 BC', 1.5, '{{{{1}}}}'),
+               ('infinity', NULL, NULL, NULL);
+             CREATE TABLE log (day date, n int); INSERT INTO log VALUES ('2027-01-05', 1);
+             {PUBLISH}"
         ),
     );
-    let mut job = mirror.start(&[]);
-    job.wait_for_err("public.odd: copied 1 row");
-    let row = json!({"id": "2027-01-05", "day": "0001-01-01", "price": null, "grid": null});
-    assert_eq!(mirror.iceberg("read", "odd"), [row]);
-    let options = ["id", "day", "price", "grid"].map(|it| format!("--as-text public.odd.{it}"));
-    job.kill().says(&options.each_ref().map(String::as_str));
-    let mut job = mirror.start(&Vec::from_iter(options.iter().flat_map(|it| it.split(' '))));
-    job.wait_for_err("public.odd: copied 2 rows");
-    let row = json!({"id": "2027-01-05", "day": "0044-03-15 BC", "price": "NaN", "grid": "{{1}}"});
-    assert!(mirror.iceberg("read", "odd").contains(&row));
+    let has = |job: &mut Running, table, rows: &[Value]| {
+        let is_equal = || {
+            let found = mirror.iceberg("read", table);
+            found.len() == rows.len() && rows.iter().all(|it| found.contains(it))
+        };
+        assert!(job.wait_until(|| mirror.state(table) == "current" && is_equal()), "{}", job.err());
+    };
+    let odd = |price: &str| {
+        let first =
+            json!({"id": "2027-01-05", "day": "0044-03-15 BC", "price": price, "grid": "{{1}}"});
+        [first, json!({"id": "infinity", "day": null, "price": null, "grid": null})]
+    };
+    let mut job = mirror.start(&["--as-text=public.log.n"]);
+    job.wait_for_err("public.odd: cop");
+    has(&mut job, "odd", &odd("1.50"));
+    mirror.shop.sql(
+        "UPDATE odd SET price = 'NaN' WHERE price = 1.5; INSERT INTO log VALUES ('-infinity', 2)",
+    );
+    has(&mut job, "odd", &odd("NaN"));
+    let log = [json!({"day": "2027-01-05", "n": "1"}), json!({"day": "-infinity", "n": "2"})];
+    has(&mut job, "log", &log);
+    job.kill().says(&["the column `price` has `NaN`"]);
+
+    // The column stays a text, also after a start in which it has no such value.
+    mirror.shop.sql("UPDATE odd SET price = 2 WHERE price = 'NaN'");
+    let mut job = mirror.start(&["--as-text=public.log.n"]);
+    has(&mut job, "odd", &odd("2.00"));
+    assert!(!job.err().contains("reading `public.odd` again"), "{}", job.err());
 }
 
 /// estuary/connectors 460
@@ -211,6 +236,7 @@ fn the_advice_makes_a_database_ready_and_keeps_its_deletes_working() {
     let mut job = mirror.start_as(&url, mirror.shop.services.catalog_url(), &[]);
     mirror.await_equal(&job);
     mirror.follow(&job, "DELETE FROM sales.log WHERE n = 1; DELETE FROM days WHERE id = 1");
+    assert!(job.err().lines().any(|it| it.contains("INFO") && it.contains("copied 2 rows")));
     mirror.shop.sql("CREATE TABLE secret AS SELECT 1 n; ALTER PUBLICATION lake ADD TABLE secret");
     job.wait_for_err("public.secret: the user cannot read it");
     mirror.shop.follow_advice(&job.err());
@@ -247,7 +273,7 @@ fn a_message_names_the_option_and_not_the_method() {
     let (room, catalog) = (Room::new(MIRROR), "--to=http://127.0.0.1:1");
     let run = |url| room.run(&["--from", url, "--publication=lake", catalog]);
     run("postgres://gear:sesame@127.0.0.1:1/shop").refused(&["give it with `--password-file`"]);
-    run("postgres://gear@127.0.0.1:1/shop?sslrootcert=a").refused(&["`--ca-file`"]);
+    run("postgres://gear@127.0.0.1:1/shop?sslkey=a").refused(&["`--ca-file`"]);
 }
 
 #[test]

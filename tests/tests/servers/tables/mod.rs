@@ -13,6 +13,8 @@ mod joins;
 mod keys;
 mod migrations;
 mod mirror;
+mod mirror_setup;
+mod mirror_upkeep;
 mod postgres;
 mod repairs;
 mod schedule;
